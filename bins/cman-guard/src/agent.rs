@@ -2,8 +2,8 @@
 //!
 //! Other fence agents switch a machine off. This one only waits. The *guard* (`cman-guard`) of each
 //! node has *promised* a time: that long after the node has lost quorum, its protected programs
-//! have stopped, or its watchdog has reset it. So once this node has had quorum without the victim
-//! for long enough, the victim counts as fenced.
+//! have stopped, or its watchdog has reset it. So once this node has had quorum without the
+//! *victim*, the node to be fenced, for long enough, the victim counts as fenced.
 
 use cman_client::{
     Connection, Socket, environment,
@@ -27,7 +27,8 @@ pub(crate) const NAME: &str = cman_config::GUARD_AGENT;
 /// How often the daemon is asked.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// The timeout exceeds the longest time that a guard can promise.
+/// What the agent tells its callers about itself. The timeout exceeds the longest time that a guard
+/// can promise.
 const METADATA: Metadata = Metadata {
     name: NAME,
     purpose: "Fencing by cman-guard",
@@ -130,6 +131,7 @@ impl Victim {
     }
 
     fn fence(mut self) -> Result<(), Failure> {
+        // In two-node mode, each node keeps quorum alone, so the victim's guard would never act.
         if self.daemon.status()?.flags.contains(&Flag::TwoNode) {
             let why =
                 "two nodes alone cannot rely on a guard: each would consider the other one dead";
@@ -143,12 +145,13 @@ impl Victim {
 
         let promised = self.promised_time(&lost)?;
         let mut wait = ResetWait::default();
-        // Only the program with the *claim* records a fencing. If the caller is `fence_node`, it
-        // has the claim already, and reports the result itself.
+        // Only the program with the *claim*, the exclusive right to fence the victim, records a
+        // fencing. If `fence_node` has run this agent, it has the claim already, so this attempt
+        // fails, and `fence_node` records the result itself.
         let mut has_claim = self.claim();
         loop {
             let (status, current) = self.observe()?;
-            // The period changes if the victim has joined again, however briefly.
+            // The membership period changes if the victim has joined again, however briefly.
             if current.period != lost.period {
                 return Err(self.failure("has returned"));
             }
@@ -158,6 +161,7 @@ impl Victim {
             if wait.remaining(promised).is_zero() {
                 break;
             }
+            // A claim expires unless it is renewed.
             has_claim = has_claim && self.claim();
             sleep(INTERVAL);
         }
@@ -182,9 +186,11 @@ impl Victim {
     fn remove(&mut self) -> Result<NodeFencing, Failure> {
         let (_, mut state) = self.observe()?;
         if state.standing == Standing::Member {
+            // The caller sets this variable if it has decided to fence the victim for being absent.
             if std::env::var_os(ONLY_ABSENT_ENV).is_some() {
                 return Err(self.failure("has returned"));
             }
+            // Without a promise the fencing would fail anyway, so the victim is not expelled.
             self.promised_time(&state)?;
             self.daemon.kill(self.id)?;
         }

@@ -72,7 +72,8 @@ impl Cli {
         self.state_dir.join(paths::GUARD_MARKS_DIR)
     }
 
-    /// This file exists from the start of the watchdog until its orderly end.
+    /// This file exists from the moment at which a guard starts the watchdog until it stops it
+    /// again. So it stays behind if the guard dies.
     fn armed_file(&self) -> PathBuf {
         self.state_dir.join(paths::GUARD_ARMED_FILE)
     }

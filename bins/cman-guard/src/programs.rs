@@ -117,8 +117,9 @@ pub(crate) fn running(names: &[String], markers_dir: &Path) -> Vec<String> {
         if matching.is_empty() {
             None
         } else if matching.into_iter().all(Process::is_in_cluster_service) {
-            // A node hands its cluster services over before it leaves the cluster. The prefix shows
-            // that this program therefore need not keep the node from leaving.
+            // A node hands its cluster services over before it leaves the cluster. The prefix tells
+            // the reader of this list that the program will stop then, and so is no reason to
+            // refuse the leave.
             Some(format!("{GUARDED_SERVICE_PREFIX}process {name}"))
         } else {
             Some(name.clone())
@@ -128,7 +129,8 @@ pub(crate) fn running(names: &[String], markers_dir: &Path) -> Vec<String> {
 }
 
 /// Those of the protected programs that were already running at this time. Processes of cluster
-/// services are left out, because the fencing token of a service tells more exactly when it began.
+/// services are left out, because the caller checks those services separately, and knows more
+/// exactly when they began.
 pub(crate) fn running_since(names: &[String], time: Instant) -> Vec<String> {
     let mut old = Process::all().unwrap_or_default();
     old.retain(|process| clock::process_start(process.start).is_some_and(|start| start < time));
@@ -175,12 +177,14 @@ impl Stopper {
 
     /// Searches for the processes that have to end. Returns whether there may be any.
     pub(crate) fn find(&mut self, names: &[String]) -> bool {
+        // `rest` holds the processes that have not been selected so far.
         let Some(mut rest) = Process::all() else { return true };
         let earlier = std::mem::take(&mut self.found);
         let is_named = |process: &Process| names.iter().any(|name| process.is_named(name));
 
-        // Only units that have a protected process now are searched. One that no longer has any may
-        // be waiting for quorum before its next start.
+        // Only units that have a protected process now are searched, not those of earlier searches.
+        // Such a unit may have been restarted, and be waiting for quorum before it runs its
+        // program. That wait must not be killed.
         let units: BTreeSet<_> = if self.uses_units {
             let named = rest.iter().filter(|process| is_named(process));
             named.filter_map(|process| units::of(process.pid)).collect()
@@ -235,7 +239,8 @@ impl Stopper {
         !self.found.values().any(Process::runs)
     }
 
-    /// The systemd units whose processes have ended since the last call.
+    /// Returns the noted systemd units in which no found process is left, and forgets them, so that
+    /// each is started again only once.
     pub(crate) fn take_stopped_units(&mut self) -> Vec<String> {
         self.found.retain(|_, process| process.runs());
         self.terminated.clear();
@@ -273,6 +278,7 @@ mod tests {
 
         let mut stopper = Stopper::default();
         stopper.adopt(earlier);
+        // No name is given, so the worker can only be found through the earlier search.
         let has_found_worker = stopper.find(&[]);
         stopper.kill();
 
@@ -282,6 +288,8 @@ mod tests {
     #[test]
     fn processes_are_found_by_name_until_all_threads_have_ended() {
         let parse = |name: &str, state: char, threads: u32| {
+            // The fields after the state. Only the parent (3), the number of threads and the start
+            // time (4711) matter.
             let rest = format!("3 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 {threads} 0 4711 22");
             Process::parse(7, &format!("7 ({name}) {state} {rest}"))
         };

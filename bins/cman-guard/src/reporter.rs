@@ -51,9 +51,11 @@ pub(crate) struct Shared {
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
     pub(crate) resets: bool,
-    /// The protected programs that have outlived a fencing of this node, and have been killed.
+    /// The protected programs that were killed because they still ran after the other nodes had
+    /// counted this one as fenced, and had *replaced* it. That can happen to a paused machine.
     pub(crate) replaced: Vec<String>,
-    /// The latest search for the protected programs and their workers.
+    /// The latest search for the protected programs and their child processes. The main thread uses
+    /// it to find children whose parent has ended since.
     pub(crate) search: Option<Stopper>,
 }
 
@@ -102,6 +104,7 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
     let node = daemon.status()?.node;
 
     let mut known_content = Vec::new();
+    // The promise that was last sent over this connection.
     let mut announced = None;
     loop {
         let content = daemon.configuration()?;
@@ -114,8 +117,11 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
 
         // A guard whose watchdog has failed its test still does its work, but promises nothing.
         let mut state = shared.lock();
-        let armed = state.promise.clone();
-        let promise = if state.is_trusted && !state.is_suspended { armed.clone() } else { None };
+        let possible_promise = state.promise.clone();
+        let promise =
+            if state.is_trusted && !state.is_suspended { possible_promise.clone() } else { None };
+        // The flag is set before the promise is sent, and under the same lock. Otherwise the main
+        // thread could stop the watchdog while the promise is on its way.
         state.is_announced |= promise.is_some();
         let is_announced = state.is_announced;
         let resets = state.resets;
@@ -123,7 +129,7 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
 
         // Search for the protected programs on behalf of the main thread, and tell the daemon which
         // of them are running.
-        if let Some(Promise { config, driver, .. }) = armed {
+        if let Some(Promise { config, driver, .. }) = possible_promise {
             let mut search = Stopper::new(cli.service);
             search.find(&config.programs);
             shared.lock().search = Some(search);

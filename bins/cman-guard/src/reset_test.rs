@@ -27,7 +27,7 @@ use std::{
 
 /// How often the time is written to the disk.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The test gives up after this multiple of the expected time.
+/// The test gives up after this multiple of the time within which the watchdog should fire.
 const PATIENCE: u32 = 3;
 /// How often a running guard reads the result again.
 const RESULT_INTERVAL: Duration = Duration::from_secs(2);
@@ -92,8 +92,11 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
         .map_err(|error| format!("cannot use {device}: {error}"))?;
     let start = Instant::now();
     let expected = watchdog.resets_after();
+    // A guard counts on having this long to stop its programs, so a reset must not come sooner.
     let earliest = Guard::gives_up_after(watchdog.timeout());
-    let latest = Guard::resets_within(Duration::ZERO, expected);
+    // The other nodes wait this long, in addition to the time that programs get to stop.
+    let stop_time = Duration::ZERO;
+    let latest = Guard::resets_within(stop_time, expected);
     writeln!(file, "{}\n{}", earliest.as_millis(), latest.as_millis())?;
     message(&format!(
         "{device} should reset this machine within {} s. Then run `cman-guard --test-result`.",
@@ -153,7 +156,7 @@ mod tests {
             verdict(&format!("a\n3750\n5600\n{times}"), boot).unwrap_or_else(|why| why.to_string())
         };
 
-        // The reset may cut the last line short, as it has here.
+        // The reset may cut the last line short: the final `5` is the beginning of 5000.
         assert!(
             after("0\n4900\n5", "b").starts_with("The watchdog reset this machine after 4.9 s")
         );

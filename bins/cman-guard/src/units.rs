@@ -28,6 +28,7 @@ pub(crate) fn start_again(units: Vec<String>) {
         let start = move || {
             let systemctl = |verb| Command::new("systemctl").args([verb, "--", &unit]).output();
             if systemctl("is-enabled").is_ok_and(|output| output.stdout.starts_with(b"enabled")) {
+                // Repeated kills may have made the unit hit systemd's start limit.
                 let started = systemctl("reset-failed").and_then(|_| systemctl("start"));
                 let is_started = started.is_ok_and(|output| output.status.success());
                 log(&format!(
@@ -59,6 +60,7 @@ mod tests {
             unit_in("2:cpu:/\n1:name=systemd:/system.slice/db.service\n"),
             Some("db.service")
         );
+        // The root group, the service of a user, and a service inside a container's scope.
         for other in ["0::/", "0::/user.slice/user@0.service/a.service", "0::/c.scope/db.service"] {
             assert_eq!(unit_in(other), None, "{other}");
         }

@@ -213,15 +213,19 @@ impl<'a> Watch<'a> {
     fn run(mut self) -> Result<()> {
         loop {
             let is_renewed = self.act()?;
+            // Unless all is well, the loop runs at a shorter interval.
             let is_calm = is_renewed && self.is_quorate() && !self.is_ending;
             if self.is_quorate() {
                 units::start_again(self.stopper.take_stopped_units());
             }
             self.follow_configuration();
 
-            // The others rely on this guard until they have received its withdrawal. Quorum after
-            // the reply proves that they have.
+            // The other nodes rely on this guard until they have received its withdrawal. The
+            // reporter clears `is_announced` when the daemon has confirmed the withdrawal. If this
+            // node still has quorum after that, the others have received it. And if no protected
+            // work is running, there is nothing to guard.
             if self.is_ending && !self.process.shared.lock().is_announced && self.is_safe() {
+                // With such a watchdog, the guard ends only in the last phase of a shutdown.
                 if !self.watchdog.can_be_stopped() {
                     self.watchdog.set_timeout(SHUTDOWN_TIMEOUT)?;
                 }
@@ -242,6 +246,9 @@ impl<'a> Watch<'a> {
     fn act(&mut self) -> Result<bool> {
         self.kill_replaced_work();
 
+        // While the node has quorum, keep the reporter's latest search for protected processes.
+        // After a loss of quorum, the stopper continues from it, and so also finds orphaned
+        // workers.
         let search = self.process.shared.lock().search.take();
         let now = clock::now();
         let quorate_at = self.last_quorum(now);
@@ -266,6 +273,7 @@ impl<'a> Watch<'a> {
             Decision::Renew => {}
             Decision::RenewAndWarn => {
                 let seconds = self.config.stop_time.as_secs();
+                // Each loss of quorum is logged, even if the previous line was the same.
                 self.last_logged.clear();
                 self.log_once(format!("no quorum: programs have {seconds} s to stop"));
             }
@@ -302,8 +310,8 @@ impl<'a> Watch<'a> {
         } else {
             Vec::new()
         };
-        // The keeper waits for the reset while it has a replaced service. So services are checked
-        // however old the notice is.
+        // The keeper, which runs the cluster's services, waits for the reset while one of them is
+        // from before the fencing. So services are checked even if the notice is not new.
         let has_service =
             replacement::service_runs(run_dir).iter().any(|run| run.is_replaced(notice));
         if programs.is_empty() && !has_service {
@@ -329,7 +337,8 @@ impl<'a> Watch<'a> {
             programs::running(&self.config.programs, &self.process.cli.markers_dir()).join(", ");
         log(&format!("protected work has not stopped in time: this machine is reset ({left})"));
 
-        // If the clock has jumped after a pause, the notice arrives only after this decision.
+        // A paused machine may wake up with its clock far ahead, and decide on the reset before the
+        // notice of its fencing arrives. So keep looking for that notice while waiting.
         let end = clock::now() + self.watchdog.resets_after() + RESET_DELAY_MAX;
         while clock::now() < end {
             self.kill_replaced_work();
@@ -362,6 +371,7 @@ impl<'a> Watch<'a> {
         }
 
         // To switch to another device, this watch ends, and a new one is armed.
+        // So `None` means that there is to be no guard, or one with another device.
         match wanted.filter(|wanted| wanted.watchdog == self.config.watchdog) {
             Some(config) => self.reconfigure(config),
             None if self.watchdog.can_be_stopped() || units::is_final_shutdown() => {
@@ -369,6 +379,7 @@ impl<'a> Watch<'a> {
                 self.process.tell_reporter(|shared| shared.promise = None);
             }
             None => {
+                // Ending would reset the machine, so a signal to end is ignored.
                 self.process.is_signalled.store(false, Ordering::Relaxed);
                 self.log_once(
                     "the watchdog cannot be stopped (nowayout): the guard goes on until a reboot",
@@ -386,6 +397,7 @@ impl<'a> Watch<'a> {
             return;
         }
         self.process.tell_reporter(|shared| shared.is_suspended = true);
+        // If the withdrawal is not confirmed yet, a later iteration of the main loop continues.
         if self.process.shared.lock().is_announced || !self.is_safe() {
             return;
         }

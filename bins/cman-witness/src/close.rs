@@ -29,9 +29,12 @@ pub(crate) fn run(run_dir: &Path) -> Result<()> {
     Ok(retry(|| close(&*store))?)
 }
 
-/// Finds the end of the log, and appends the closing mark unless it is already there.
+/// Finds the end of the log, and appends the closing mark unless it is already there. Fails if a
+/// node appends a record first, in which case the caller tries again.
 fn close(store: &dyn Store) -> std::result::Result<(), Problem> {
-    // The stride doubles after each record that exists, and halves after each one that does not.
+    // This is a galloping search. `last` is the highest record known to exist. The stride doubles
+    // after each record that exists, and halves after each one that does not. It reaches zero when
+    // record `last + 1` is absent.
     let mut last = 0_u64;
     let mut stride = 1_u64;
     while stride > 0
@@ -50,6 +53,7 @@ fn close(store: &dyn Store) -> std::result::Result<(), Problem> {
                 last = later;
                 stride = 1;
             }
+            // The store is a disk that does not hold the log of this witness.
             Answer::Gone => return Err(ProblemKind::Lost.with("the disk does not have it")),
             _ => stride /= 2,
         }

@@ -30,7 +30,8 @@ use std::{
 const PROGRAM: &str = "cman-witness";
 
 /// A connection to the local daemon. The witness's vote for this node ends when the connection
-/// closes, unless the log names only this node (a *sole vote*).
+/// closes, unless the last record of the log names only this node. No other node can get the vote
+/// then.
 pub(crate) struct Daemon {
     pub(crate) requests: RequestConnection,
     pub(crate) run_dir: PathBuf,
@@ -80,8 +81,9 @@ impl Daemon {
         Ok(ring.coordinator.map(|coordinator| ViewName { epoch: ring.epoch, coordinator }))
     }
 
-    /// The absent nodes that count as fenced by their watchdogs. `None` if there are none, or if
-    /// this node has no quorum or does not know the state of the other members yet.
+    /// The absent nodes that count as fenced because their watchdogs must have reset them by now,
+    /// and the time of the latest such fencing. `None` if there are none, or if this node has no
+    /// quorum or does not know the state of the other members yet.
     pub(crate) fn fenced_by_watchdog(&self) -> Result<Option<FencedNodes>> {
         let request = Request::Classic(ClassicRequest::FenceState);
         let Reply::FenceState(status) = self.requests.request(request)? else {
@@ -94,7 +96,8 @@ impl Daemon {
         let mut fenced = FencedNodes { nodes: NodeSet::new(), epoch: Epoch(status.epoch), at: 0 };
         for &NodeFencing { node, .. } in status.with(Standing::Fenced) {
             let request = Request::Classic(ClassicRequest::FenceGet { node });
-            // The daemon answers with an error if it has no record of the fencing.
+            // `GUARD_AGENT` is the fence agent that waits for a watchdog. The daemon answers with
+            // an error if it has no record of the fencing.
             if let Ok(Reply::Fence(record)) = self.requests.request(request)
                 && record.agent == GUARD_AGENT.as_bytes()
             {
@@ -105,7 +108,8 @@ impl Daemon {
         Ok((!fenced.nodes.is_empty()).then_some(fenced))
     }
 
-    /// Publishes the report of this node to all nodes.
+    /// Publishes the report of this node. It travels as the *extra info* of the node's quorum
+    /// device, a value that the daemon passes to all nodes.
     pub(crate) fn report(&self, report: &Report) -> Result<()> {
         let value = KeyValue { kind: Kind::Binary.number(), bytes: report.encode() };
         self.execute(CorosyncRequest::KeySet { key: device_key::extra_info(self.node), value })
@@ -131,8 +135,10 @@ impl Daemon {
         thread::Builder::new().spawn(move || {
             while let Ok(event) = events.take() {
                 match event {
+                    // The content of the event does not matter: the caller fetches the state anew.
                     Some(_) => wake(),
-                    // If a signal interrupts the wait, the loop simply tries again.
+                    // No event is queued, so wait for one. If a signal interrupts the wait, the
+                    // loop simply tries again.
                     None => _ = poll(&mut [PollFd::new(&events, PollFlags::IN)], None),
                 }
             }

@@ -35,7 +35,6 @@ const DELAY_INTERVAL: Duration = Duration::from_secs(30);
 /// Unanswered pings become an alarm after this time.
 const PING_ALARM_DELAY: Duration = Duration::from_secs(5);
 
-/// The names of the nodes.
 pub(crate) type Names = BTreeMap<NodeId, String>;
 
 /// Recent observations of the store and the network, and the last report that was made of them.
@@ -50,13 +49,14 @@ pub(crate) struct Health {
     /// [`DELAYS_MAX`] successes.
     error: Option<(Problem, usize)>,
     pub(crate) probes: Probes,
-    /// Whether this node uses other keys than those of the configuration.
+    /// Whether this node uses other access keys for the bucket than those of the configuration.
     pub(crate) has_local_keys: bool,
-    /// When this node last had the vote, or began to ask for it.
+    /// Since when this node has been waiting for the vote: when it last had the vote or yielded it
+    /// on purpose, or else when the present settings took effect.
     voted_at: Instant,
     /// What is wrong with the ping, and since when.
     ping_problem: Option<(String, Instant)>,
-    /// Whether this node is delaying its write because its own network is faulty.
+    /// Whether this node is delaying its write so that the other side of a tie can win.
     is_yielding: bool,
     reported: Report,
     reported_at: Option<Instant>,
@@ -130,9 +130,11 @@ impl Health {
     ) -> Option<Problem> {
         let url = &self.url;
         Some(match standing {
+            // The store has not recently confirmed where the log ends.
             Standing::Unconfirmed => {
                 self.failure(ProblemKind::Unreachable, "does not answer in time")
             }
+            // This node is still trying to write a record for its members.
             Standing::Writes => self.failure(ProblemKind::NoWrites, "does not accept writes"),
             Standing::Lost(number) => {
                 let lost = match self.is_disk {
@@ -162,7 +164,9 @@ impl Health {
                  nodes take the vote first for {} s",
                 time.as_secs()
             )),
+            // These are deliberate waits that end by themselves.
             Standing::Waits | Standing::Yields(_) => return None,
+            // The node has the vote. A risk to the next takeover outranks failing pings.
             Standing::Votes => match self.risk(now) {
                 Some(risk) => risk.kind.with(format!("{url} {risk}")),
                 None => {
@@ -193,6 +197,8 @@ impl Health {
     /// A problem that threatens the next takeover, although this node has the vote now. The caller
     /// puts the URL of the store in front of its text.
     fn risk(&self, now: Instant) -> Option<Problem> {
+        // A takeover needs more accesses on a disk than on other stores, so its delay is scaled up.
+        // The store is slow if the old vote could expire before the takeover is complete.
         let delay = self.delay().map(|read| if self.is_disk { delay_of_disk(read) } else { read });
         let is_slow = delay.is_some_and(|delay| !leaves_no_gap(self.poll, delay));
         let slow = "is slow, so a takeover may interrupt quorum; repeat `cman witness add` to \
@@ -247,7 +253,8 @@ impl Health {
     ) -> Report {
         let mut report = self.reported.clone();
 
-        // Each change of the members passes through states that are problems only if they last.
+        // Each change of the members passes through standings that are problems only if they last
+        // for a poll period. Having the vote and a lost record are not such passing states.
         let has_lasted = now >= self.voted_at + self.poll;
         if has_lasted || matches!(standing, Standing::Votes | Standing::Lost(_)) {
             report.problem = self.explain(now, standing, names);
@@ -262,8 +269,10 @@ impl Health {
         }
 
         report.is_sole = voter.is_sole();
+        // On a disk, the other nodes look for this node's latest test write by its number (mark).
         report.mark = self.probes.mark();
-        // An offer makes the partner give up its sole vote, so this node must be able to write.
+        // An offer makes the named node give up its sole vote, so it is made only if this node can
+        // really write the next record.
         report.offer = if self.probes.can_write() { self.due_offer(now, voter) } else { None };
         report.consent = voter.consent();
         report

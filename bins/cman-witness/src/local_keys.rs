@@ -1,7 +1,8 @@
 //! Lets one node use new access keys for the witness's bucket before they are in the configuration.
 //!
-//! Only a node with quorum can change the configuration. But if the old keys have stopped working,
-//! the node may need the witness's vote, and so the new keys, to get that quorum. The operator can
+//! The witness is a log in a bucket that gives one half of a split cluster the deciding vote. Only
+//! a node with quorum can change the configuration. But if the old keys have stopped working, the
+//! node may need the witness's vote, and so the new keys, to get that quorum. The operator can
 //! therefore store the keys in a file on this node. They apply until the configured keys change
 //! (W-13).
 

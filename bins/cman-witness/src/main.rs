@@ -3,8 +3,9 @@
 //! The *witness* is a log of numbered records in a *store* that all nodes can reach: a bucket, a
 //! shared directory or a shared disk. After a split, both halves try to create the next record, and
 //! only one can succeed. This program runs on each node, and gives the node an extra vote while the
-//! last record names the node's current members. It is separate from the cluster daemon, so that a
-//! hanging mount and the client libraries of cloud providers cannot affect the daemon.
+//! last record names exactly the nodes with which this one currently forms a cluster. It is
+//! separate from the cluster daemon, so that a hanging mount and the client libraries of cloud
+//! providers cannot affect the daemon.
 //!
 //! | module | content |
 //! |---|---|

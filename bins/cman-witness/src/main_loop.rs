@@ -3,8 +3,9 @@
 //!
 //! The witness is a log on shared storage that breaks ties between two halves of a cluster. The
 //! program is idle while the configuration has no witness. A newly added witness is first on
-//! *trial*: the nodes test its storage together, and it has no vote yet. After that, a [`Session`]
-//! does the voting. The loop starts over whenever the daemon restarts or the witness is replaced.
+//! *trial*: the nodes test its storage together, and it has no vote yet. The trial ends with
+//! another change of the configuration. After that, a [`Session`] does the voting. The loop starts
+//! over whenever the daemon restarts or the witness is replaced.
 
 use crate::{
     Result,
@@ -25,7 +26,8 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// How often a program without work looks for a new configuration.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A cache of the configuration that the daemon is using. It is empty until the first question.
+/// A cache of the configuration that the daemon is using. It is empty until
+/// [`Self::fetch_question`] fills it.
 #[derive(Default)]
 pub(crate) struct InForce {
     id: Option<ConfigId>,
@@ -102,6 +104,7 @@ pub(crate) fn run(run_dir: &Path) -> ! {
 fn serve(run_dir: &Path) -> Result<()> {
     let daemon = Daemon::connect(run_dir)?;
     let mut in_force = InForce::default();
+    // The cache begins without a witness, so the first change is that there is one.
     in_force.wait_for_change(&daemon)?;
     let Some(witness) = in_force.witness.clone() else { return Ok(()) };
     daemon.requests.register_witness()?;
@@ -113,7 +116,8 @@ fn serve(run_dir: &Path) -> Result<()> {
         return Session::new(&daemon, witness, is_sole).run(&mut in_force);
     };
 
-    // If another node has abandoned the trial, the reason is for that node to report.
+    // The witness is on trial. If another node has abandoned the trial, the reason is for that node
+    // to report.
     if trial_nodes.contains(daemon.node)
         && let Err(error) = trial::together(&daemon, &witness, trial_nodes)
         && !error.is::<Abandoned>()

@@ -31,7 +31,7 @@ const MISSED_PINGS_MIN: u32 = 2;
 /// What to check.
 #[derive(Clone, Default)]
 pub(crate) struct Targets {
-    /// The addresses of this node on its cluster links, the first link first.
+    /// The addresses of this node on its cluster links, in the order of the links.
     pub(crate) links: Vec<IpAddr>,
     pub(crate) ping: Option<IpAddr>,
     /// How long a member may be silent before it counts as dead. The tie is decided after that
@@ -77,8 +77,9 @@ impl NetworkWatch {
     }
 }
 
-/// The time between two checks. With a quarter of the token timeout, two pings have been missed at
-/// most three quarters of that timeout after a fault.
+/// The time between two checks. A fault may begin just after a ping, and then two more must go
+/// unanswered. That takes three intervals, which fit into the token timeout if each is a quarter of
+/// it.
 fn interval(token: Duration) -> Duration {
     (token / 4).clamp(INTERVAL_MIN, INTERVAL_MAX)
 }
@@ -91,7 +92,8 @@ fn check(targets: &Targets, deadline: Instant, missed_pings: &mut u32) -> Findin
 
     let Some(address) = targets.ping else { return finding };
     let mut target = SocketAddr::new(address, 0);
-    // An IPv6 gateway often has a link-local address, which needs an interface.
+    // An IPv6 gateway often has a link-local address, which needs an interface. That of the first
+    // link is used.
     if let Some(first_link) = targets.links.first()
         && let Some(own) = interfaces.iter().find_map(|interface| interface.with(*first_link))
     {
@@ -131,16 +133,21 @@ fn lacks_carrier(links: &[IpAddr], interfaces: &[Interface]) -> bool {
 mod tests {
     use super::*;
 
-    /// W-17
+    /// A node counts as having no carrier only if all its cluster links have none (W-17).
     #[test]
     fn one_working_link_is_enough() {
         let links: [IpAddr; 2] = ["10.0.0.1", "2001:db8::1"].map(|text| text.parse().unwrap());
-        let with = |address, up, running| Interface { up, running, ..Interface::absent(address) };
-        let storage = with("10.9.0.1".parse().unwrap(), true, true);
-        let unplugged = with(links[0], true, false);
-        assert!(!lacks_carrier(&links, &[unplugged.clone(), with(links[1], true, true)]));
-        assert!(lacks_carrier(&links, &[unplugged, with(links[1], false, false), storage.clone()]));
-        assert!(lacks_carrier(&links, &[storage]), "the addresses are gone");
+        let interface =
+            |address, up, running| Interface { up, running, ..Interface::absent(address) };
+        // An interface is `up` if it is enabled, and `running` if it has a carrier.
+        let working = |address| interface(address, true, true);
+        let unplugged = interface(links[0], true, false);
+        let disabled = interface(links[1], false, false);
+        let not_a_link = working("10.9.0.1".parse().unwrap());
+
+        assert!(!lacks_carrier(&links, &[unplugged.clone(), working(links[1])]));
+        assert!(lacks_carrier(&links, &[unplugged, disabled, not_a_link.clone()]));
+        assert!(lacks_carrier(&links, &[not_a_link]), "the addresses are gone");
         assert!(!lacks_carrier(&[], &[]), "the links are not known yet");
     }
 }

@@ -60,7 +60,8 @@ impl Ping {
         false
     }
 
-    /// The ICMP type of a packet. Only IPv4 delivers the IP header too.
+    /// The ICMP type of a packet. Only IPv4 delivers the IP header too. The low four bits of its
+    /// first byte are its length, in words of four bytes.
     fn type_of(&self, packet: &[u8]) -> Option<u8> {
         let header_bytes =
             if self.target.is_ipv4() { usize::from(packet.first()? & 0x0f) * 4 } else { 0 };
@@ -71,7 +72,8 @@ impl Ping {
 /// Type, code, checksum, identifier and sequence number. For IPv6 the kernel replaces the checksum.
 fn echo_request(kind: u8) -> [u8; 8] {
     const IDENTIFIER: [u8; 2] = *b"cm";
-    // The sum of these two words cannot overflow, so it has no carry to fold in.
+    // The checksum is the complement of the sum of all 16-bit words. Only two of them are not zero.
+    // Their sum cannot overflow, so it has no carry to fold in.
     let sum = u16::from_be_bytes([kind, 0]) + u16::from_be_bytes(IDENTIFIER);
     let [high, low] = (!sum).to_be_bytes();
     [kind, 0, high, low, IDENTIFIER[0], IDENTIFIER[1], 0, 0]

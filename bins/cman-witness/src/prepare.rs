@@ -70,13 +70,19 @@ pub(crate) fn run(run_dir: &Path, args: &Prepare) -> Result<()> {
     if present.is_none() && args.id.is_some() {
         return Err("the witness of the cluster has just changed; try again".into());
     }
+    // A node may have local access keys that override the configured ones. They are the defaults.
     let mut witness = args.witness(present.map(|present| local_keys::apply(run_dir, present)))?;
     let is_new = present.is_none();
     if is_new {
+        // On a shared disk, each node gets a slot of its own to write to.
         witness.assign_disk(&config, &fencing);
     }
 
+    // Test the store from this node. For a new witness, this also begins the log.
     let (delay, warning) = trial::alone(&witness, daemon.node, is_new.then_some(&config))?;
+
+    // Without working keys, this node may lack the quorum to put new ones into the configuration.
+    // So `--use-now` stores them as its local keys.
     if args.use_now
         && let Some(present) = present
         && let Some(new_keys) = &witness.credentials
@@ -145,6 +151,7 @@ impl Prepare {
         let kind = witness.location.kind;
         let has_new_keys = file.is_some();
         let old = witness.credentials.as_ref().and_then(|old| Keys::decode(kind, old).ok());
+        // New keys replace the old ones, but settings such as the region and the proxy stay.
         let mut settings = old.map(|keys| keys.kept(has_new_keys)).unwrap_or_default();
         if let Some(file) = file {
             settings.extend(file.settings);

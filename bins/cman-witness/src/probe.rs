@@ -18,7 +18,8 @@ use cman_witness_log::{Problem, ProblemKind};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The interval if the keys may not delete, so that each probe leaves an object behind.
+/// The interval if the access keys do not permit deletion, so that each probe leaves an object
+/// behind.
 const INTERVAL_WITHOUT_DELETION: Duration = Duration::from_secs(600);
 /// One failed probe may be a lost answer. This many in a row are a problem.
 const FAILURES_MIN: u32 = 3;
@@ -44,6 +45,7 @@ pub(crate) struct Outcome {
 /// Runs one probe, which blocks for as long as the store takes. `marks` are the marks that the
 /// other members have reported.
 pub(crate) fn run(store: &dyn Store, poll: Duration, marks: &[(NodeId, u64)]) -> Outcome {
+    // If no name could be chosen, no object is left behind, which counts as deleted.
     let (failure, is_deleted) = match random_name().map(|random| format!("probe-{random}")) {
         Ok(name) => (write(store, &name, poll).err(), store.discard(&name)),
         Err(error) => (Some(error), true),
@@ -60,6 +62,7 @@ fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
     // As for a record, an error does not matter if the object is there afterwards.
     let found = store.has_sample(name, CONTENT);
     if found != Ok(true) {
+        // Report the error of the creation, or else that of the read.
         let error = created.and(found).err();
         return Err(no_writes(
             error.as_ref().map_or("a new object is missing", |error| &error.text),
@@ -74,6 +77,7 @@ fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
              run `cman witness remove`",
         ));
     }
+    // A vote lasts two poll periods, so such a write would use up most of it.
     if took > poll * 3 / 2 {
         return Err(ProblemKind::Slow.with(
             "is slow to write, so a takeover may interrupt quorum; raise `poll` in cluster.conf",
@@ -99,9 +103,11 @@ pub(crate) struct Probes {
 impl Probes {
     pub(crate) fn is_due(&self, now: Instant, poll: Duration) -> bool {
         let pause = |outcome: &Outcome| match self.failures {
+            // The log is blocked until the mark is found, so look for it again soon.
             0 if self.is_mark_missing() => poll * FAILING_POLLS,
             0 if outcome.is_deleted => INTERVAL,
             0 => INTERVAL_WITHOUT_DELETION,
+            // Find out quickly whether the failure lasts.
             1..FAILURES_MIN => poll,
             _ => poll * FAILING_POLLS,
         };

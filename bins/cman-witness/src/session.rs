@@ -40,7 +40,8 @@ use std::{
 const REQUESTS_MAX: usize = 32;
 /// The pause while the daemon has no question.
 const QUESTION_PAUSE: Duration = Duration::from_millis(50);
-/// The name of a further link may resolve late, so the addresses are read again this often.
+/// The daemon may learn the address of an additional cluster link late, if its host name is slow to
+/// resolve. So this node's addresses are fetched again this often.
 const LINKS_INTERVAL: Duration = Duration::from_secs(30);
 /// [`take`] gives up after this many poll periods of the witness.
 const TAKE_POLLS_MAX: u32 = 15;
@@ -76,7 +77,8 @@ pub(crate) struct Session<'a> {
     store: std::result::Result<Arc<dyn Store>, Problem>,
     voter: Voter,
     health: Health,
-    /// For which configuration the network watch has its targets, and until when.
+    /// The network watch checks this node's carrier and pings an address. This says from which
+    /// configuration it has got these *targets*, and when they must be refreshed.
     targets_valid: Option<(ConfigId, Instant)>,
     input_sender: Sender<Input>,
     inputs: Receiver<Input>,
@@ -86,6 +88,7 @@ impl<'a> Session<'a> {
     pub(crate) fn new(daemon: &'a Daemon, witness: WitnessConfig, is_sole: bool) -> Self {
         let store = store::open(&witness, daemon.node, store::timeout(&witness));
         let mut voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
+        // A disk serves only one request at a time.
         voter.set_serial(witness.location.kind == StoreKind::Disk);
         let health = Health::new(clock::now(), &witness);
         let (input_sender, inputs) = channel();
@@ -110,9 +113,9 @@ impl<'a> Session<'a> {
         let network = NetworkWatch::start(move |found| drop(findings.send(Input::Network(found))))?;
 
         loop {
-            // The clock is read before the question is fetched. A vote for the question of an
-            // outdated configuration is then dated before the switch, and the daemon refuses it
-            // (W-07).
+            // The clock is read before the question is fetched. Suppose that the daemon switches to
+            // a new configuration just after it has posed the question. The vote is then dated
+            // before the switch, so the daemon knows to refuse it (W-07).
             let now = clock::now();
             let Some(question) = in_force.fetch_question(self.daemon)? else {
                 self.receive(now + QUESTION_PAUSE);
@@ -153,6 +156,7 @@ impl<'a> Session<'a> {
         }
 
         self.voter.set_level(level);
+        // The operator may have given this node newer access keys than the configured ones.
         let witness = local_keys::apply(&self.daemon.run_dir, configured);
         self.health.has_local_keys = witness != *configured;
         if witness != self.witness {
@@ -166,6 +170,8 @@ impl<'a> Session<'a> {
 
     /// Gives the voter what it needs to know about the cluster besides the question.
     fn describe_cluster_to_voter(&mut self, question: &Question, in_force: &InForce) -> Result<()> {
+        // A ring identifies the members that the daemon has now. The question may be about members
+        // that are only proposed.
         self.voter.set_installed_ring(self.daemon.installed_ring()?);
 
         // In a tie, the half that could run fewer services lets the other half write first (W-17).
@@ -207,6 +213,7 @@ impl<'a> Session<'a> {
     /// This passes the offers and consents of the other members to the voter. Those of this node
     /// travel in its next report, and so only after the daemon has been told to end a sole vote.
     fn hand_over(&mut self, now: Instant, question: &Question) -> Result<()> {
+        // In these standings the last record already names the current members.
         if matches!(self.voter.standing(now), Standing::Votes | Standing::Waits) {
             return Ok(());
         }
@@ -248,6 +255,8 @@ impl<'a> Session<'a> {
     fn probe_if_due(&mut self, now: Instant, question: &Question) -> Result<()> {
         let poll = self.witness.poll;
         let probes = &self.health.probes;
+        // A probe is useful if this node has the vote and may have to take over, if a disk is
+        // blocked until a probe finds another member's test write, or before an offer to write.
         let is_useful = self.voter.standing(now) == Standing::Votes
             || probes.is_mark_missing()
             || self.health.due_offer(now, &self.voter).is_some();
@@ -275,10 +284,13 @@ impl<'a> Session<'a> {
                 }
                 Output::Vote { .. } | Output::Share | Output::Withdraw
                     if votes == Votes::Discard => {}
+                // The streak tells the daemon whether any node that was left out has had the vote
+                // since (W-20). It must arrive before the vote.
                 Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
                     self.daemon.requests.report_witness_streak(self.voter.streak())?;
                     self.daemon.requests.cast_witness_vote(ring, confirmed_at, clear_at, is_sole)?
                 }
+                // The vote continues, but is no longer sole.
                 Output::Share => self.daemon.requests.share_witness_vote()?,
                 Output::Withdraw => self.daemon.requests.withdraw_witness_vote()?,
             }
@@ -318,6 +330,7 @@ impl<'a> Session<'a> {
                 self.voter.on_network(clock::now(), finding.faults);
                 self.health.on_network(clock::now(), finding);
             }
+            // The outcome of a probe that began with older settings is dropped.
             Ok(Input::Wake | Input::Probed(..)) | Err(_) => {}
         }
     }

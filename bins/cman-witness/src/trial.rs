@@ -31,7 +31,7 @@ use std::{
 
 /// How many requests each node sends in one race.
 const RACERS: usize = 4;
-/// How long a node waits for the others before each race.
+/// The nodes go through the trial in lockstep. This is how long one waits for the others at a step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often it checks whether they have caught up. The requests of a race begin within about this
 /// time.
@@ -39,7 +39,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(1);
 /// The interval before the first race, when the other nodes may not have begun the trial yet.
 const FIRST_STEP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The contents of samples. Nodes of other releases write the same.
+/// The contents of samples. They must not change, because nodes of different releases may run a
+/// trial together.
 const RACE: &[u8] = b"race\n";
 const NOTE: &[u8] = b"note\n";
 
@@ -106,6 +107,7 @@ impl StoreUnderTest {
         })
     }
 
+    /// Deletes samples in parallel, or in this thread if no other can be started.
     fn discard(&self, names: &[String]) {
         thread::scope(|scope| {
             for name in names {
@@ -153,6 +155,8 @@ pub(crate) fn alone(
         wins.push(tested.race(name)?);
     }
     tested.discard(&names);
+    // `judge` takes one list of wins for each node. It fails if a race had several winners, or if
+    // no race had any.
     judge([&*wins].into_iter()).map_err(|unfit| unfit.to_string())?;
 
     if let Some(config) = new_log_for {
@@ -178,10 +182,12 @@ pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet
     let mut wins = Vec::new();
     let mut own_objects = Vec::new();
     wait_for_all(daemon, &mut report, nodes)?;
+    // The nodes take turns as the leader, which creates the note, and deletes the samples later.
     let leaders: Vec<_> = nodes.iter().collect();
     for (race, leader) in leaders.into_iter().cycle().take(RACES).enumerate() {
         let object = format!("trial-race-{race}");
         let note = format!("trial-note-{race}");
+        // This read finds nothing, and lets any cache remember that.
         tested.exists(&note, NOTE)?;
         wait_for_all(daemon, &mut report, nodes)?;
 

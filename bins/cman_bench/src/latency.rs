@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-/// Steps within each power of two, for a resolution of about 1.6 percent.
+/// The number of buckets (*steps*) within each power of two. It gives a resolution of about 1.6
+/// percent.
 const STEPS: u32 = 64;
 /// The number of bits of a step.
 const STEP_BITS: u32 = STEPS.trailing_zeros();
@@ -20,6 +21,7 @@ pub(crate) struct Latencies {
 
 impl Default for Latencies {
     fn default() -> Self {
+        // The values below `STEPS` take one row of buckets, and each higher bit takes another.
         let len = usize::try_from((u64::BITS - STEP_BITS + 1) * STEPS).unwrap_or(0);
         Self { counts: vec![0; len], total: 0 }
     }
@@ -56,7 +58,8 @@ fn bucket(value: u64) -> usize {
     usize::try_from(u64::from(shift) * u64::from(STEPS) + step).unwrap_or(usize::MAX)
 }
 
-/// The largest value of a bucket.
+/// The largest value of a bucket. This inverts [`bucket`]: it finds the first value of the next
+/// bucket, and subtracts one.
 fn largest_in(bucket: usize) -> u64 {
     let bucket = u64::try_from(bucket).unwrap_or(u64::MAX);
     let steps = u64::from(STEPS);
@@ -74,18 +77,19 @@ mod tests {
 
     #[test]
     fn a_value_lies_in_its_bucket_and_buckets_are_narrow() {
-        let mut last = 0;
+        let mut previous_index = 0;
         let near_powers_of_two =
             (10..63).flat_map(|bit| [(1 << bit) - 1, 1 << bit, (1 << bit) + 7]);
         for value in (0..1000).chain(near_powers_of_two) {
             let index = bucket(value);
             let top = largest_in(index);
-            assert!(index >= last, "{value}");
+            assert!(index >= previous_index, "{value}");
+            // The test allows twice the nominal resolution of 1/64.
             assert!(
                 value <= top && top - value <= value / 32,
                 "{value} is in a bucket up to {top}"
             );
-            last = index;
+            previous_index = index;
         }
         assert!(bucket(u64::MAX) < Latencies::default().counts.len());
     }
@@ -98,6 +102,7 @@ mod tests {
         for micros in 1..=1000 {
             latencies.add(Duration::from_micros(micros));
         }
+        // A percentile is the top of its bucket, so it may be off by a few percent.
         let near = |permille, expected: f64| {
             let got = latencies.permille_us(permille).unwrap();
             assert!((got - expected).abs() < expected / 30.0, "{permille}: {got}");

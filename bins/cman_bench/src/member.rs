@@ -21,7 +21,6 @@ use std::{
 /// The pause before the next attempt to join, if the daemon is busy.
 const JOIN_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A member of one group.
 #[derive(Debug)]
 pub(crate) struct Member {
     groups: Groups,
@@ -30,9 +29,9 @@ pub(crate) struct Member {
     wanted: usize,
     /// The history, once the group has enough members.
     history: Option<OrderHash>,
-    /// The number of messages so far.
+    /// The number of messages in the history.
     pub(crate) delivered: u64,
-    /// The number of membership changes.
+    /// The number of membership changes in the history.
     pub(crate) changes: u64,
 }
 
@@ -71,7 +70,8 @@ impl Member {
         Ok(member)
     }
 
-    /// Sends a message to the group. Returns false if received messages must be processed first.
+    /// Sends a message to the group. A `safe` message is delivered only when all nodes have it.
+    /// Returns false if received messages must be processed first.
     pub(crate) fn send(&mut self, payload: &[u8], safe: bool) -> Result<bool, Failure> {
         is_accepted(self.groups.send(&self.group, payload, safe))
     }
@@ -92,8 +92,8 @@ impl Member {
         message.sender == self.groups.own_process()
     }
 
-    /// Returns the next message of the history. `patience` limits the wait, `None` is no limit. The
-    /// result is `None` if nothing or another event arrived.
+    /// Waits for the next event, for at most `patience` if that is given. Returns the event if it
+    /// is a message of the history. Returns `None` after a timeout, and for any other event.
     pub(crate) fn next(
         &mut self,
         patience: Option<Duration>,
@@ -107,6 +107,7 @@ impl Member {
             }
             Some(Incoming::Group(GroupEvent::Config(config))) => {
                 if config.members.len() >= self.wanted {
+                    // The history begins with this change, unless it has begun already.
                     self.history.get_or_insert_default();
                 }
                 if let Some(history) = &mut self.history {
@@ -129,7 +130,6 @@ impl Member {
         Ok(None)
     }
 
-    /// The hash of the history.
     pub(crate) fn order_hash(&self) -> String {
         self.history.unwrap_or_default().text()
     }

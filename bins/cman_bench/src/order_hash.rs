@@ -2,15 +2,16 @@
 //! membership changes, in order. The cluster promises all members the same history, and comparing
 //! their hashes checks that. The hash is fast, and not cryptographic.
 //!
-//! The history begins with the first change at which the group has enough members, and ends with
-//! the last message. Later changes do not count, because members end at different times.
+//! The history begins with the first change at which the group has as many members as the benchmark
+//! waits for, and ends with the last message. Later changes do not count, because members end at
+//! different times.
 
 use cman_client::{
     groups::{Process, Reason},
     ipc::{GroupConfig, GroupMessage},
 };
 
-/// A multiplier with well distributed bits: the golden ratio.
+/// A multiplier with well distributed bits: 2^64 divided by the golden ratio.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The tags that are hashed before a message and before a change.
 const MESSAGE: u64 = 1;
@@ -20,7 +21,7 @@ const CHANGE: u64 = 2;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct OrderHash {
     state: u64,
-    /// The hash after the last message.
+    /// The value of `state` after the last message. This is the result.
     at_message: u64,
 }
 
@@ -57,7 +58,6 @@ impl OrderHash {
         }
     }
 
-    /// The hash as text.
     pub(crate) fn text(self) -> String {
         format!("{:016x}", self.at_message)
     }
@@ -153,6 +153,8 @@ mod tests {
 
     #[test]
     fn every_part_of_a_history_and_its_order_count() {
+        // Each history differs from an earlier one in one field, one entry, or the order. The
+        // arguments of `message` are the node, its incarnation, the number and the payload.
         let histories = [
             vec![],
             vec![message(1, 1, 1, "a")],

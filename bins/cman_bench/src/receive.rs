@@ -18,6 +18,7 @@ pub(crate) fn run(run_dir: &Path, common: &Common) -> Result<Report, Failure> {
     let Until { seconds, count } = common.until;
     let mut member = Member::join(run_dir, common)?;
     let end = seconds.map(|seconds| Instant::now() + seconds);
+    // Without a start time, the measurement begins with the first message.
     let mut measured = Measurement::new(None);
 
     while count.is_none_or(|count| measured.messages < count) {
@@ -38,5 +39,6 @@ pub(crate) fn run(run_dir: &Path, common: &Common) -> Result<Report, Failure> {
             None => {}
         }
     }
-    Ok(measured.report(None, &member))
+    let sent = None;
+    Ok(measured.report(sent, &member))
 }

@@ -13,15 +13,18 @@ pub(crate) struct Report {
     pub(crate) delivered: u64,
     /// The measured time, to which the rates refer. It ends with the last measured message.
     pub(crate) seconds: f64,
-    /// Messages per second: delivered own messages, or all received messages.
+    /// Measured messages per second. `send` measures its own messages as the group delivers them
+    /// back to it. `receive` and `send --stay` measure the messages of all senders.
     pub(crate) per_second: f64,
     /// Payload per second in units of 10^6 bytes.
     pub(crate) megabytes_per_second: f64,
     /// Equal for members that have received the same messages in the same order.
     pub(crate) order_hash: String,
-    /// Membership changes of the group, from the first counted one on.
+    /// Membership changes of the group, beginning with the one that gave it the number of members
+    /// that `--members` asks for.
     pub(crate) changes: u64,
-    /// Percentiles of the latency, in microseconds. Only messages from this machine count.
+    /// Percentiles of the latency, in microseconds. Only messages from this machine count, because
+    /// the clocks of two machines cannot be compared.
     pub(crate) p50_us: Option<f64>,
     pub(crate) p99_us: Option<f64>,
     pub(crate) p999_us: Option<f64>,
@@ -34,7 +37,7 @@ pub(crate) struct Measurement {
     bytes: u64,
     clock: Clock,
     latencies: Latencies,
-    /// The start of the measured time. Without one, the first message starts it.
+    /// The start of the measured time. If the caller gives none, the first message sets it.
     first: Option<Instant>,
     /// The time when the last message was received.
     pub(crate) last: Instant,

@@ -28,6 +28,7 @@ pub(crate) fn run(run_dir: &Path, options: &Send) -> Result<Report, Failure> {
     while let Some(due) = sender.due() {
         sender.send(due)?;
         sender.receive()?;
+        // With a rate, a pause follows, and buffered messages must not wait through it.
         if options.rate.is_some() {
             sender.flush()?;
             sender.receive_until_due()?;
@@ -54,7 +55,8 @@ struct Sender<'a> {
     /// it measures the messages of all members, from the first one that arrives.
     measured: Measurement,
     began: Instant,
-    /// The start of the wait for the next own message.
+    /// Since when no measured message has arrived, although some are unconfirmed. `--patience`
+    /// counts from here.
     waiting_since: Instant,
 }
 
@@ -87,7 +89,7 @@ impl<'a> Sender<'a> {
         Some(due.min(left).min(BATCH))
     }
 
-    /// The number of messages that the rate allows until now.
+    /// The number of messages that the rate allows until now. The first one is due at once.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -103,6 +105,7 @@ impl<'a> Sender<'a> {
                 self.waiting_since = Instant::now();
             }
             self.clock.stamp(&mut self.payload);
+            // The client refuses to send while too many received messages are unread.
             while !self.member.send(&self.payload, self.options.safe)? {
                 self.receive()?;
             }
@@ -140,7 +143,8 @@ impl<'a> Sender<'a> {
             return Ok(());
         }
 
-        // If a membership change arrived instead, messages may be queued right behind it.
+        // The patience is used up. But if a membership change has just arrived, messages may be
+        // queued right behind it, so the next call decides.
         if left.is_zero() && changes_before == self.member.changes {
             return Err(Failure::of(format!(
                 "{missing} of {} messages have not come back, and nothing came for {}",

@@ -6,7 +6,8 @@
 use rustix::time::{ClockId, clock_gettime};
 use std::{fs, time::Duration};
 
-/// The length of a stamp in bytes. Shorter messages have none.
+/// A stamp has eight bytes for the time, and eight for the id of the clock. Shorter messages have
+/// none.
 pub(crate) const STAMP_BYTES: usize = 16;
 
 /// The clock of a machine.

@@ -6,7 +6,7 @@ use cman_io::{lease_page::LeaseError, lock_file::LockError, resolve::ResolveErro
 use cman_ipc::paths::SOCKET_PATH_MAX;
 use std::{io, path::PathBuf};
 
-/// Everything that the start created before the error is removed again.
+/// Why the start has failed. Everything that the start created before the error is removed again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
     #[error(transparent)]
@@ -130,8 +130,9 @@ pub(crate) enum StartError {
 }
 
 impl StartError {
-    /// Whether the node must stay out of its cluster, or has none. The daemon then exits with the
-    /// status of a refused node, after which systemd does not restart it.
+    /// Whether the node must stay out of its cluster, or has no cluster, so that another attempt is
+    /// pointless. The daemon then exits with the status of a refused node, after which systemd does
+    /// not restart it.
     pub(crate) const fn must_not_join(&self) -> bool {
         matches!(self, Self::Dirty { .. } | Self::DirtyDamaged { .. } | Self::CorosyncFile { .. })
             || matches!(self, Self::ConfigFile(ConfigFileError::LevelUnknown { .. }))
@@ -152,12 +153,12 @@ fn create_advice(error: &io::Error) -> String {
 
 /// Like [`create_advice`], for the lock file in that directory.
 fn lock_advice(error: &io::Error) -> String {
-    let first = match error.kind() {
+    let remedy = match error.kind() {
         io::ErrorKind::PermissionDenied => "start as root, or ",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room there, or ",
         _ => "",
     };
-    format!("{error}; {first}")
+    format!("{error}; {remedy}")
 }
 
 /// The pid is unknown if the process runs in another container.

@@ -1,9 +1,9 @@
 //! A DNS resolver for the HTTP client that remembers the addresses of each server.
 //!
-//! When its partner dies, a node needs the witness's bucket within seconds to keep quorum. But the
-//! name server may have died together with the partner, and the C library would wait far longer
-//! than that for it. So a connection uses the last known addresses, and they are refreshed in the
-//! background.
+//! The witness, which breaks ties in a cluster, may be stored in a bucket on an HTTP server. When
+//! its partner dies, a node needs that bucket within seconds to keep quorum. But the name server
+//! may have died together with the partner, and the C library would wait far longer than that for
+//! it. So a connection uses the last known addresses, and they are refreshed in the background.
 
 use super::stored_addresses;
 use cman_io::watchdog::reset_test::state_dir;
@@ -56,6 +56,8 @@ impl Addresses {
             let mut hosts = self.hosts();
             let host = hosts.entry(name.clone()).or_default();
             let was_refreshing = host.is_refreshing;
+            // If addresses are known, this call starts a refresh below, unless one is running. The
+            // flag is set here, under the lock, so that only one caller does so.
             host.is_refreshing |= !host.addresses.is_empty();
             (host.addresses.clone(), was_refreshing)
         };
@@ -65,7 +67,9 @@ impl Addresses {
             })
             .await?;
         }
-        // Only a look-up that no connection waits for writes the file, because a disk may hang.
+
+        // The addresses are also stored in a file, for the next boot. Only this background look-up
+        // writes it, because a disk may hang, and no connection must wait for that.
         if !was_refreshing {
             spawn_blocking(move || self.refresh_and_store(&name));
         }
@@ -117,11 +121,12 @@ mod tests {
     #[test]
     fn a_name_server_that_is_late_or_fails_delays_only_the_first_connection() {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        let (answers, asked) = sync_channel::<Found>(0);
-        let asked = Mutex::new(asked);
+        // Each look-up blocks until the test sends it a result.
+        let (result_sender, result_receiver) = sync_channel::<Found>(0);
+        let result_receiver = Mutex::new(result_receiver);
         let state_dir = tempfile::tempdir().unwrap();
         let addresses = Addresses::new(state_dir.path().into(), move |_| {
-            asked.lock().unwrap().recv().map_err(io::Error::other)?
+            result_receiver.lock().unwrap().recv().map_err(io::Error::other)?
         });
 
         // Returns the addresses if they are available without waiting.
@@ -130,29 +135,30 @@ mod tests {
             runtime.block_on(found).ok().map(Result::unwrap)
         };
         // Lets the name server answer the pending look-up, and waits until that has taken effect.
-        let answer = |found| {
-            answers.send(found).unwrap();
+        let finish_look_up = |found| {
+            result_sender.send(found).unwrap();
             let end = Instant::now() + Duration::from_secs(60);
             let is_busy = |host: &Host| host.is_refreshing || host.addresses.is_empty();
             while is_busy(&addresses.hosts()["nas"]) && Instant::now() < end {
                 std::thread::yield_now();
             }
         };
-        let at = |last| vec![SocketAddr::from(([127, 0, 0, last], 0))];
+        let at = |last_octet| vec![SocketAddr::from(([127, 0, 0, last_octet], 0))];
 
         // Only the first connection has to wait.
         assert_eq!(connect(), None);
-        answer(Ok(at(1)));
+        finish_look_up(Ok(at(1)));
         assert_eq!((connect(), connect()), (Some(at(1)), Some(at(1))));
 
         // A failed look-up keeps the old address, and a successful one replaces it.
-        answer(Err(io::ErrorKind::TimedOut.into()));
+        finish_look_up(Err(io::ErrorKind::TimedOut.into()));
         assert_eq!(connect(), Some(at(1)));
-        answer(Ok(at(2)));
+        finish_look_up(Ok(at(2)));
         assert_eq!(connect(), Some(at(2)));
     }
 
-    /// CF-17
+    /// A new process whose first look-up fails uses the addresses that an earlier one has stored
+    /// (CF-17).
     #[test]
     fn the_server_is_found_after_a_boot_without_a_name_server() {
         let state_dir = tempfile::tempdir().unwrap();
@@ -162,6 +168,7 @@ mod tests {
             let no_answer = |_: &str| Err(io::ErrorKind::TimedOut.into());
             runtime.block_on(Addresses::new(state_dir.path().into(), no_answer).of("nas".into()))
         };
+        // Nothing is stored yet.
         after_boot().unwrap_err();
 
         Addresses::new(state_dir.path().into(), move |_| Ok(vec![server])).refresh_and_store("nas");

@@ -50,6 +50,7 @@ impl Device {
     /// Why two nodes that use this device may see different data, or cannot start it alone.
     fn obstacle(&self) -> Option<&'static str> {
         let name = self.0.file_name()?.to_str()?;
+        // For a device of the device mapper, the prefix of the UUID shows who has created it.
         let uuid = fs::read_to_string(self.0.join("dm/uuid")).unwrap_or_default();
         if name.starts_with("drbd") {
             Some("DRBD, which splits into two disks when the nodes lose each other")
@@ -79,7 +80,7 @@ pub(super) fn check_unused(path: &Path) -> Result<(), Problem> {
             "it is in use, as `lsblk` may show. Choose an empty partition; of a disk with \
              several paths, name the device of multipath",
         )),
-        // The first request reports other errors.
+        // Other errors will be reported by the first access to the disk.
         _ => Ok(()),
     }
 }
@@ -125,7 +126,7 @@ mod tests {
         ("dm-4", ("dm/uuid", "CRYPT-x"), &["drbd0"]),
     ];
 
-    /// DW-08
+    /// Any other layer could let the nodes see different data, or needs quorum itself (DW-08).
     #[test]
     fn only_partitions_and_multipath_may_be_between_a_witness_and_its_storage() {
         let sysfs = tempfile::tempdir().unwrap();
@@ -152,6 +153,7 @@ mod tests {
         }
 
         // Two partitions of one disk have that disk in common, even if one is reached by multipath.
-        assert!(stack("dm-1").contains(&stack("sda/sda1")[1]));
+        let disk_of_sda1 = &stack("sda/sda1")[1];
+        assert!(stack("dm-1").contains(disk_of_sda1));
     }
 }

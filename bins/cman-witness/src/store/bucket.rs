@@ -36,7 +36,7 @@ static RUNTIME: LazyLock<Result<Handle, String>> = LazyLock::new(|| {
     start().map_err(|error| format!("cannot start a thread: {error}"))
 });
 
-/// Keys that expire within this time are a problem.
+/// The operator is warned of access keys that expire within this time.
 const EXPIRY_NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
 
 pub(super) struct Bucket {
@@ -107,6 +107,7 @@ fn client(
             }
             Box::new(builder.with_http_connector(connector).with_retry(retry).build()?)
         }
+        // Directories and disks never get here. They are listed only to complete the match.
         StoreKind::S3 | StoreKind::Directory | StoreKind::Disk => {
             let builder = AmazonS3Builder::new().with_bucket_name(bucket);
             let builder = builder.with_access_key_id(key(credentials::KEY_ID));
@@ -136,7 +137,8 @@ fn status_and_code(cause: &str) -> Option<(&str, Option<&str>)> {
 }
 
 /// Whether the store itself says that the object does not exist. A bare 404 is not enough: it may
-/// come from a proxy, and must not renew the vote (W-03).
+/// come from a proxy, and the node would then keep its vote although the next record may exist
+/// (W-03).
 fn is_absent(error: &Error) -> bool {
     matches!(error, Error::NotFound { .. })
         && matches!(status_and_code(&cause(error)), Some((_, Some("NoSuchKey" | "BlobNotFound"))))
@@ -149,6 +151,7 @@ fn explain(error: &Error, secrets: &[String]) -> Problem {
     let text = match status_and_code(&cause) {
         Some((status, Some(code))) => format!("the server answers {status} ({code})"),
         Some((status, None)) => format!("the server answers {status}"),
+        // Cut off the query of a URL, which may have a signature, and any XML.
         None => cause.split(['?', '<']).next().unwrap_or_default().to_owned(),
     };
     let text = secrets.iter().fold(text, |text, secret| text.replace(secret, HIDDEN));
@@ -164,6 +167,7 @@ fn explain(error: &Error, secrets: &[String]) -> Problem {
 }
 
 impl Objects for Bucket {
+    /// A bucket has no directories to create.
     fn begin(&self) -> Result<(), Problem> {
         Ok(())
     }

@@ -26,6 +26,7 @@ const SYSTEM_AGE_MAX: Duration = Duration::from_secs(10);
 /// commas. A private key in the file is left out. Returns `None` if the file has no certificate, or
 /// a damaged one.
 pub(crate) fn encode(file: &[u8]) -> Option<String> {
+    // Tolerate a byte order mark, UTF-16 and indented lines.
     let (text, ..) = encoding_rs::UTF_8.decode(file);
     let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let mut all: Vec<_> =
@@ -58,7 +59,9 @@ pub(super) fn tls_config(encoded: &str) -> Result<ClientConfig, Error> {
 
 #[derive(Debug)]
 struct Verifier {
+    /// The certificates of `--ca`.
     given: Vec<CertificateDer<'static>>,
+    /// A cache of those and the system's certificates.
     trusted: Mutex<Option<Trusted>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -95,7 +98,8 @@ impl ServerCertVerifier for Verifier {
 
         // A certificate that is itself trusted is accepted without further checks. Self-signed ones
         // often fail them, because they call themselves an authority or lack the server's name. And
-        // the checks would prove nothing: its key could sign a certificate with any name and date.
+        // the checks would prove nothing: whoever has the key of a trusted certificate could sign
+        // another one with any name and date.
         if !certificates.iter().any(|trusted| trusted == certificate) {
             let parsed = ParsedCertificate::try_from(certificate)?;
             let algorithms = self.algorithms.all;

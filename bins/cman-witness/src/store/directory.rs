@@ -5,7 +5,8 @@
 //! to its real name. That fails if the name exists, even on NFS.
 //!
 //! The directory may belong to another user, who could swap a part of its path for a symbolic link.
-//! So paths are opened as [`Pinned`] before anything is changed.
+//! So paths are opened as [`Pinned`] before anything is changed. That holds a directory open, so
+//! that a later swap has no effect.
 
 use super::{mount, objects::Objects, random_name};
 use cman_config::WitnessConfig;

@@ -35,7 +35,8 @@ use std::{
 
 const _: () = assert!(SLOTS == DISK_SLOTS_MAX);
 
-/// A record of the scratch area lists the newest samples: enough for a probe of each node at once.
+/// How many of the newest samples a record of the scratch area lists. That is enough even if all
+/// nodes make a test write at once.
 const SAMPLES_MAX: usize = 2 * SLOTS;
 
 pub(super) struct Disk {
@@ -88,6 +89,7 @@ impl Disk {
             let number = device_number(&self.path)?;
             let open = exclusive.device.take().filter(|device| device.number() == number);
             let mut device = open.map_or_else(|| DirectDisk::open(&self.path), Ok)?;
+            // The two errors are that of taking the lock, and that of the work.
             let result = device.locked(|device| work(device, &mut exclusive))??;
             exclusive.device = Some(device);
             Ok(result)
@@ -103,6 +105,7 @@ impl Disk {
         })
     }
 
+    /// Carries out a request on the log in `area`.
     fn serve(&self, area: Area, request: Request) -> Result<Answer, Problem> {
         let answer = self.with_device(|device, exclusive| {
             let client =
@@ -112,6 +115,7 @@ impl Disk {
         });
         match answer? {
             Ok(answer) => Ok(answer),
+            // The header of the disk is not that of this witness.
             Err(Damage::Foreign) => Ok(Answer::Gone),
             Err(Damage::UnknownFormat) => {
                 Err(ProblemKind::Unusable.with("a later release of cman has formatted it"))
@@ -124,6 +128,7 @@ impl Disk {
     }
 
     /// Reads the slots and does what the client decides, until it has the answer to its request.
+    /// The inner error means that the disk could be read, but its content is unusable.
     fn run_client(
         &self,
         area: Area,
@@ -141,10 +146,12 @@ impl Disk {
             match client.on_look(now, &slots) {
                 Step::Answer(answer) => return Ok(Ok(answer)),
                 Step::Pause => {
+                    // Another node is competing for the record, so back off for a random time.
                     let [random, ..] = getrandom::u32().unwrap_or_default().to_le_bytes();
                     thread::sleep(pause_after_conflict(step_time, random));
                 }
                 Step::Store(copies, state) => {
+                    // A slot has two copies of its state, so that a torn write leaves one intact.
                     for copy in copies {
                         let block = self.layout.copy(area, self.slot, copy, &state);
                         let (offset, bytes) = block.ok_or_else(too_long)?;
@@ -161,6 +168,7 @@ impl Disk {
         let Answer::Later(number, text) = self.serve(Area::Scratch, Request::Read(0))? else {
             return Err(ProblemKind::Lost.with("data that was written to the disk is missing"));
         };
+        // The first line is a random string, and each further line names a sample.
         Ok((number, String::from_utf8_lossy(&text).lines().skip(1).map(str::to_owned).collect()))
     }
 
@@ -205,7 +213,8 @@ fn too_long() -> io::Error {
 impl Store for Disk {
     fn examine(&self) -> Result<(), Problem> {
         let number = device_number(&self.path).map_err(|error| self.explain(&error))?;
-        // Nodes that are containers on one kernel may hold the device for this test at once.
+        // The check opens the device exclusively. If the nodes are containers on one kernel,
+        // another node's check can make it fail, so it is repeated.
         retry(|| block_device::check_unused(&self.path))?;
         block_device::check_shared(number)?;
         block_device::check_unfenced(number, &self.fenced_disks)?;
@@ -234,6 +243,8 @@ impl Store for Disk {
         self.serve(Area::Log, request.clone())
     }
 
+    /// Looks for the `marks` of the other nodes on the disk, and returns the mark of this node.
+    ///
     /// A missing mark is remembered after its node has left the cluster, because that is exactly
     /// when two separate disks would give the vote to both halves.
     fn compare_marks(&self, marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
@@ -241,6 +252,7 @@ impl Store for Disk {
         let Ok(slots) = self.layout.look(Area::Scratch, &bytes) else { return Ok(None) };
         let mark_in = |slot: usize| Some(slots.get(slot)?.state()?.number);
 
+        // Note all reported marks, and then drop those that their slots have reached.
         let mut unseen = self.unseen_marks();
         for (node, mark) in marks {
             if let Some(slot) = self.owners.iter().position(|owner| owner == node) {
@@ -266,7 +278,8 @@ impl Store for Disk {
                 return Ok(false);
             }
             samples.truncate(SAMPLES_MAX - 1);
-            // The first line differs for all requests, so only one of them creates the record.
+            // The first line is random, so that two requests for the same sample have different
+            // content, and only one of them counts as having created the record.
             let text = format!("{}\n{name}\n{}", super::random_name()?, samples.join("\n"));
             let request = Request::Create(number.saturating_add(1), text.into_bytes());
             if self.serve(Area::Scratch, request)? == Answer::Created {

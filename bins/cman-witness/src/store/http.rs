@@ -1,4 +1,5 @@
-//! Builds the HTTP client that connects to the server with the witness's bucket.
+//! Builds the HTTP client that connects to the server with the witness's bucket. The witness is the
+//! log on shared storage that breaks ties in a cluster.
 
 use super::{addresses, certificates};
 use cman_formats::credentials::{CERTIFICATES, Keys, PROXY};
@@ -26,7 +27,8 @@ impl Connector {
         let tls = certificates::tls_config(keys.get(CERTIFICATES).unwrap_or_default());
         let mut builder = Client::builder()
             .user_agent(concat!("cman-witness/", env!("CARGO_PKG_VERSION")))
-            // Each request has a connection of its own, so one that hangs delays no other.
+            // HTTP/2 would share one connection. With HTTP/1, each concurrent request has its own,
+            // so one that hangs delays no other.
             .http1_only()
             .https_only(endpoint.is_none_or(|url| url.scheme() != "http"))
             .timeout(timeout)

@@ -61,8 +61,8 @@ pub(crate) trait Store: Send + Sync {
 
     /// Checks that all nodes use the same disk (DW-10). A *mark* is the number of a node's latest
     /// test write. This looks for the marks that other members have reported, and returns the mark
-    /// of this node. While one is missing, a disk refuses access to the log, and has a warning.
-    /// Other stores have no marks.
+    /// of this node. While a reported mark is missing, a disk refuses access to the log, and
+    /// [`Self::warning`] says so. Other stores have no marks.
     fn compare_marks(&self, _marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
         Ok(None)
     }
@@ -90,7 +90,8 @@ pub(crate) fn open(
     })
 }
 
-/// The time limit for a request to a bucket: three poll periods of the witness.
+/// The time limit for a request to a bucket: three times the witness's `poll` setting, from which
+/// its other times are derived too.
 pub(crate) fn timeout(witness: &WitnessConfig) -> Duration {
     witness.poll * 3
 }

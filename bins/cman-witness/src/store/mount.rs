@@ -1,8 +1,9 @@
 //! Warns about NFS and SMB mounts on which a dead node can delay a takeover.
 //!
-//! To take over, a node creates a file in the witness's shared directory. If the server has allowed
-//! another client to cache that directory (an NFS delegation or an SMB lease), it first recalls
-//! that permission. If that client is the node that has just died, the server waits for minutes.
+//! To take over from a dead node, a node needs the vote of the *witness*, which it gets by creating
+//! a file in a shared directory. If the server has allowed another client to cache that directory
+//! (an NFS delegation or an SMB lease), it first recalls that permission. If that client is the
+//! node that has just died, the server waits for minutes.
 
 use cman_service::mount_table::{self, has_option};
 use cman_witness_log::{Problem, ProblemKind};
@@ -52,11 +53,20 @@ mod tests {
 
     #[test]
     fn only_mounts_that_cache_directories_get_a_remedy() {
-        assert!(remedy(MOUNTS, "0:51", true).unwrap().contains("directory_delegations=N"));
-        assert_eq!(remedy(MOUNTS, "0:51", false), None);
-        assert!(remedy(MOUNTS, "0:54", false).unwrap().contains("nolease"));
+        let delegations_on = true;
+        let delegations_off = false;
+
+        // NFS 4.2 needs a remedy only if the kernel asks for delegations.
+        let nfs_remedy = remedy(MOUNTS, "0:51", delegations_on);
+        assert!(nfs_remedy.unwrap().contains("directory_delegations=N"));
+        assert_eq!(remedy(MOUNTS, "0:51", delegations_off), None);
+
+        // SMB uses leases by default.
+        assert!(remedy(MOUNTS, "0:54", delegations_off).unwrap().contains("nolease"));
+
+        // These are ext4, NFS 4.0, NFS 3, SMB with `nolease`, and a device that is not mounted.
         for device in ["8:1", "0:52", "0:53", "0:55", "0:5"] {
-            assert_eq!(remedy(MOUNTS, device, true), None, "{device}");
+            assert_eq!(remedy(MOUNTS, device, delegations_on), None, "{device}");
         }
     }
 }

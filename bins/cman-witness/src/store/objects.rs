@@ -20,16 +20,17 @@ pub(super) trait Objects: Send + Sync {
     /// After an error the object may exist, or appear later.
     fn create(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
 
-    /// As [`Store::discard`].
+    /// Deletes an object if that is permitted, and returns whether it was.
     fn discard(&self, name: &str) -> bool;
 
-    /// As [`Store::warning`].
+    /// What will go wrong later although requests succeed now, such as access keys that expire.
     fn warning(&self) -> Option<Problem>;
 }
 
 pub(super) struct ObjectLog<O>(pub(super) O);
 
 impl<O: Objects> Store for ObjectLog<O> {
+    /// Only disks have properties to check in advance.
     fn examine(&self) -> Result<(), Problem> {
         Ok(())
     }

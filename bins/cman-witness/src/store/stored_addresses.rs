@@ -1,8 +1,9 @@
 //! Saves the IP addresses of the server with the witness's bucket, for use after a reboot.
 //!
-//! After a power cut, the name server may be a service of this very cluster. It cannot start
-//! without quorum, and quorum may need the vote of the witness, whose server could then not be
-//! found (CF-17).
+//! The witness is a log in that bucket, which gives one half of a cluster the deciding vote. After
+//! a power cut, the name server may be a service of this very cluster. It cannot start without
+//! quorum, and quorum may need the vote of the witness, whose server could then not be found
+//! (CF-17).
 
 use cman_client::ipc::paths::WITNESS_ADDRESSES;
 use cman_io::{regular_file, replace_file};
@@ -29,7 +30,7 @@ pub(super) fn read(state_dir: &Path, host: &str) -> Vec<SocketAddr> {
     text.lines().filter_map(|line| Some(SocketAddr::new(line.parse().ok()?, 0))).collect()
 }
 
-/// Stores the addresses of a host, unless they are known or the file was written recently.
+/// Stores the addresses of a host, unless the file has them already, or was written recently.
 pub(super) fn update(state_dir: &Path, host: &str, addresses: &[SocketAddr]) {
     let path = path(state_dir, host);
     let age = fs::metadata(&path).ok().and_then(|file| file.modified().ok()?.elapsed().ok());
@@ -38,6 +39,7 @@ pub(super) fn update(state_dir: &Path, host: &str, addresses: &[SocketAddr]) {
     }
 
     let text: String = addresses.iter().map(|address| address.ip().to_string() + "\n").collect();
-    // The daemon raises the alarm about a state directory that cannot be written.
+    // An error is ignored, because the cluster daemon already reports an unwritable state
+    // directory.
     let _optional = replace_file::write(&path, text.as_bytes(), FILE_MODE);
 }

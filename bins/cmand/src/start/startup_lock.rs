@@ -1,10 +1,11 @@
-//! Prevents a second start while the first one resolves the name of this node, which may take half
-//! a minute.
+//! Prevents a second start of the daemon while the first one resolves the name of this node, which
+//! may take half a minute.
 //!
 //! The lock is an abstract socket named after the run directory. It has no file and disappears with
-//! its process. It only makes the second start fail early with a clear reason. The lock of the run
-//! directory is what excludes a second daemon, so errors here are ignored. Any user can create such
-//! a socket, so only sockets of root and of our own user count.
+//! its process. It only makes the second start fail early with a clear reason. A lock file in the
+//! run directory, which the start takes later, is what really excludes a second daemon, so errors
+//! here are ignored. Any user can create such a socket, so only sockets of root and of our own user
+//! count.
 
 use crate::start_error::StartError;
 use cman_io::peer_process::PeerProcess;
@@ -61,6 +62,7 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
+        // Another run directory has its own lock.
         acquire(&dir.path().join("other")).unwrap();
         drop(first);
         acquire(dir.path()).unwrap();

@@ -1,5 +1,6 @@
-//! The pipe through which `cman_tool` of 2009 receives the result of a start. It passes the number
-//! of a descriptor in the environment, and reads one line from the pipe.
+//! The pipe through which the original `cman_tool`, in its version of 2009, learns whether the
+//! daemon that it has launched could start. The tool passes the number of a descriptor in the
+//! environment, and reads one line from the pipe.
 
 use std::{
     env,
@@ -12,8 +13,9 @@ use std::{
 /// The variable with the number of the descriptor.
 pub(crate) const VARIABLE: &str = "CMAN_PIPE";
 
-/// Set by `cman_tool` of 2007, which treats any line as the reason of a failure. It detects success
-/// by connecting to the sockets every second.
+/// This variable reveals that the caller is the `cman_tool` of 2007. That version treats any line
+/// as the reason of a failure, so it must not be told of a success. It detects success by
+/// connecting to the daemon's sockets every second.
 const FAILURES_ONLY: &str = "OPENAIS_DEFAULT_CONFIG_IFACE";
 
 /// The writing end of the pipe. It is `None` if no program waits, or the result has been sent.

@@ -13,7 +13,7 @@ use std::{
 
 /// These files may hold what only root should see.
 const MODE: u32 = 0o600;
-/// More than a first line takes.
+/// Reading this many bytes is enough to get the first line.
 const HEAD_BYTES_MAX: u64 = 64;
 
 /// The format that this release writes. Files of earlier versions are read as well, because their
@@ -39,9 +39,9 @@ impl FileFormat {
         body
     }
 
-    /// Restores a log, such as the list of outages, from a file whose body is one line with a
-    /// checksum. Returns `None`, with a warning, if the format is unknown or the file is damaged.
-    /// `records` names the content of the log in that warning.
+    /// Restores a log that all nodes keep, such as the list of outages, from a file whose body is
+    /// one line with a checksum. Returns `None`, with a warning, if the format is unknown or the
+    /// file is damaged. `records` names the content of the log in that warning.
     pub(crate) fn restore_log<Log>(
         self,
         path: &Path,
@@ -58,6 +58,8 @@ impl FileFormat {
         log
     }
 
+    /// Like [`Self::body`], but without the warning. Content that does not begin with `head` has
+    /// format 1, and is all body.
     fn known_body(self, content: &[u8]) -> Option<&[u8]> {
         let Some(rest) = content.strip_prefix(self.head.as_bytes()) else { return Some(content) };
         let mut parts = rest.splitn(2, |byte| *byte == b'\n');
@@ -91,6 +93,7 @@ mod tests {
 
     #[test]
     fn known_formats_are_replaced_and_others_are_kept() {
+        // Each case is the content of a file, and its body. `None` means an unknown format.
         for (content, body) in [
             ("", Some("")),
             ("a\nb\n", Some("a\nb\n")),
@@ -120,6 +123,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("test");
         fs::write(&path, "cman-test-3\n").unwrap();
+        // A directory under the new name makes the renaming fail.
         fs::create_dir(kept_path(&path)).unwrap();
         assert!(FORMAT.write(&path, "").is_err());
         assert_eq!(fs::read(&path).unwrap(), b"cman-test-3\n");

@@ -1,4 +1,5 @@
-//! A directory that only this daemon uses, and the files that a start creates in it.
+//! A directory that only this daemon uses, and the files that the daemon creates in it while it
+//! starts.
 //!
 //! If the start fails, everything that it created is removed. Older files remain.
 
@@ -43,7 +44,8 @@ impl Drop for TemporaryFiles {
 }
 
 impl Directory {
-    /// Creates the directory, with its parents, if it does not exist, and locks it.
+    /// Creates the directory, with its parents, if it does not exist, and locks it. `lock` is the
+    /// name of the lock file in it.
     pub(crate) fn acquire(path: &Path, mode: u32, lock: &str) -> Result<Self, DirectoryError> {
         let missing = path.ancestors().take_while(|path| is_missing(path));
         let mut directory = Self {
@@ -107,12 +109,14 @@ mod tests {
     fn failed_start_removes_only_what_it_created() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
+        // The start creates both directories, the lock file and one more file. Nothing remains.
         let mut failed = Directory::acquire(&path, 0o755, LOCK).unwrap();
         failed.track_new_file("new");
         fs::write(path.join("new"), "").unwrap();
         drop(failed);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 
+        // Now the file and the lock file exist before the start, so both remain.
         fs::create_dir_all(&path).unwrap();
         fs::write(path.join("old"), "").unwrap();
         fs::write(path.join(LOCK), "").unwrap();
@@ -131,6 +135,8 @@ mod tests {
         fs::write(path.join("new"), "").unwrap();
         started.commit();
         drop(started);
+
+        // The new file and the lock file remain.
         assert_eq!(fs::read_dir(&path).unwrap().count(), 2);
     }
 

@@ -1,8 +1,8 @@
 //! The state directory: files that survive a restart.
 //!
 //! A node can be a member without stored state, so problems with this directory are
-//! only warnings. The one exception is that another daemon has locked it. Nothing is written
-//! without that lock. If the start could not take the lock, each later write tries again.
+//! only warnings. The start fails only if another daemon has locked the directory. Nothing is
+//! written without that lock. If the start could not take the lock, each later write tries again.
 
 pub(crate) mod file_format;
 pub(crate) mod locked_directory;
@@ -75,8 +75,11 @@ impl StateDir {
     }
 
     /// Chooses the *incarnation*, the number that distinguishes this run of the daemon, and stores
-    /// it with the inherited state. It must be greater than all earlier ones. The wall clock
-    /// ensures that if the state was lost, and the stored number if the clock was set back.
+    /// it with the state `inherited` from the previous run.
+    ///
+    /// The number must be greater than all earlier ones, so it is the greater of two values.
+    /// The wall clock helps if the stored state was lost. The stored number plus one helps if the
+    /// clock was set back.
     pub(crate) fn start_incarnation(
         &mut self,
         inherited: &StoredState,
@@ -119,7 +122,7 @@ impl StateDir {
         self.directory.as_ref().map(Directory::path)
     }
 
-    /// Returns the writer for the disk thread.
+    /// Returns a writer for the thread that does the daemon's blocking disk I/O.
     pub(crate) fn writer(&self) -> StateWriter {
         let locked = self.directory.is_some();
         StateWriter { path: self.path.clone(), locked_at_start: locked, late_lock: None }
@@ -173,6 +176,7 @@ impl StateWriter {
         if !self.locked_at_start && self.late_lock.is_none() {
             let mut late_lock = lock(&self.path)
                 .map_err(|source| StateDirError::Directory { path: self.path.clone(), source })?;
+            // Without this, dropping the lock would remove what taking it has created.
             late_lock.commit();
             self.late_lock = Some(late_lock);
         }
@@ -192,6 +196,8 @@ mod tests {
         let mut state_dir = StateDir::acquire(dir.path()).unwrap();
         let first = state_dir.start_incarnation(&StoredState::default(), "a");
 
+        // The stored incarnation is far ahead, as if the clock had been set back. The other values
+        // are arbitrary, and must be stored unchanged.
         let inherited = StoredState {
             epoch_ceiling: Epoch(48),
             incarnation: Incarnation(first.0 + 1_000_000_000),
@@ -239,6 +245,7 @@ mod tests {
         assert!(refused.contains("is held by another daemon"), "{refused}");
         assert_eq!(state_file::load(&path).unwrap(), None);
 
+        // Once the other daemon has ended, the writer takes the lock, and keeps it.
         drop(other);
         writer.store(&state).unwrap();
         assert_eq!(state_file::load(&path).unwrap(), Some(state.clone()));
