@@ -43,8 +43,8 @@ use std::{
 /// How long the names of a new configuration may take to resolve.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often an overtaken change is attempted. Of several concurrent changes, one succeeds in each
-/// round, so this many can be made at the same time.
+/// How many times an overtaken change is attempted. Of several concurrent changes, one succeeds in
+/// each round, so this many can be made at the same time.
 const ATTEMPTS_MAX: usize = 50;
 
 /// The lock file that makes programs on this node submit one change at a time. They would otherwise
@@ -58,7 +58,8 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const FILE_TIMEOUT: Duration = Duration::from_millis(300);
 const FILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The warning for a change to the file of a member whose daemon is stopped.
+/// The warning for a change to the file of a member whose daemon is stopped. It follows a sentence
+/// about the daemon's next start, which is what "that point" refers to.
 const STOPPED_MEMBER: &str = "If this file has the highest version at that point, it replaces the \
     configuration of the cluster, including changes that were made since this node stopped. If \
     other nodes are running, make the change on one of them.";
@@ -136,7 +137,7 @@ pub(crate) struct Submitted {
 /// Who is a member now, and how votes are counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Membership {
-    /// The members, except for those that are kept in the view although they are silent.
+    /// The members, except for those that have fallen silent, and have not been removed yet.
     pub(crate) members: NodeSet,
     /// The votes of each configured node.
     pub(crate) votes: BTreeMap<NodeId, u32>,
@@ -171,12 +172,12 @@ impl Cluster {
             }
             Err(error) if error.is_not_running() => (read(&self.file)?, None),
             Err(Error::Forbidden { .. }) => {
-                let (bytes, notice) = self.fallback_configuration()?;
-                (bytes, Some(format!("You are not root, so this uses {notice}.")))
+                let (bytes, source) = self.fallback_configuration()?;
+                (bytes, Some(format!("You are not root, so this uses {source}.")))
             }
             Err(error) if is_unsupported(&error) => {
-                let (bytes, notice) = self.fallback_configuration()?;
-                (bytes, Some(format!("{error}\nSo this is {notice}.")))
+                let (bytes, source) = self.fallback_configuration()?;
+                (bytes, Some(format!("{error}\nSo this is {source}.")))
             }
             Err(error) => return Err(error.into()),
         };
@@ -264,6 +265,7 @@ impl Cluster {
 
         let _lock = self.lock(SUBMIT_LOCK)?;
         let mut submitted = self.submit_locked(old, new).map_err(|error| {
+            // Whatever the error says, a repetition may succeed if `old` is no longer in force.
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
         })?;
@@ -294,11 +296,14 @@ impl Cluster {
         // Connecting and parsing can fail, so they come before the file is changed.
         let mut daemon = self.connect_admin()?;
         let parsed = cman_config::parse(&file.to_string(), new);
+        // Without a daemon, even an invalid configuration is written, and `version` is not used.
         let version = match (&daemon, parsed) {
             (Some(_), Err(problems)) => return Err(SubmitError::new(problems)),
             (_, parsed) => parsed.map_or(0, |Parsed { config, .. }| config.config_version),
         };
 
+        // Check that the change is based on the present configuration. The file stands in for that
+        // if no daemon runs here, or if its release is too old to hand out its configuration.
         let previous = if self.file.exists() { Some(read(&self.file)?) } else { None };
         let present = match daemon.as_mut().map(Connection::configuration) {
             Some(Ok(in_force)) => Some(in_force),
@@ -322,6 +327,7 @@ impl Cluster {
             let message =
                 format!("The daemon is not running here. It will read {file} when it starts.");
             let mut messages = vec![message];
+            // The mark shows that this node already belongs to a running cluster.
             if is_marked(new) {
                 messages.push(STOPPED_MEMBER.to_owned());
             }
@@ -329,9 +335,10 @@ impl Cluster {
             return Ok(Submitted { in_force: false, messages });
         };
 
+        // This makes the daemon read the file, and propose it to the members.
         match daemon.set_config_version(version) {
             // Another change may have replaced the file before the daemon read it.
-            Ok(()) if is_overtaken(&mut daemon, version, new) => Err(SubmitError::new(
+            Ok(()) if has_other_content(&mut daemon, version, new) => Err(SubmitError::new(
                 "another change took effect first; try again with the current configuration",
             )),
             Ok(()) => {
@@ -351,6 +358,7 @@ impl Cluster {
                     Err(error) => format!("{refusal}\n{file} could not be restored: {error}"),
                 }))
             }
+            // Without a clear refusal the change may have taken effect, so the new file stays.
             Err(error) => Err(SubmitError::new(format!(
                 "{}\n{file} has version {version}; request it with `cman config apply {file}`.\n{}",
                 with_advice(&error),
@@ -376,12 +384,12 @@ impl Cluster {
             )));
         }
 
-        let left = status.quorum.votes.saturating_sub(node.votes);
+        let remaining = status.quorum.votes.saturating_sub(node.votes);
         let needed = status.quorum.needed;
-        if left < needed {
+        if remaining < needed {
             return Err(SubmitError::new(format!(
-                "without {name} the others have {left} of the {needed} votes that quorum needs, so \
-                 they could not remove it; start more nodes first"
+                "without {name} the others have {remaining} of the {needed} votes that quorum \
+                 needs, so they could not remove it; start more nodes first"
             )));
         }
         Ok(daemon.kill(node.id)?)
@@ -403,8 +411,8 @@ impl Cluster {
         let members = nodes.iter().filter(|node| node.state == NodeState::Member);
         let mut members: NodeSet = members.map(|node| node.id).collect();
 
-        // A node without quorum keeps silent members in its view for a while (R-260), but their
-        // votes do not count.
+        // A node without quorum keeps listing silent nodes as members for a while (R-260), but
+        // their votes do not count.
         if !status.quorum.quorate
             && let Ok(Some(diagnosis)) = daemon.diagnosis()
         {
@@ -520,8 +528,8 @@ fn is_same(one: Option<&[u8]>, other: Option<&[u8]>) -> bool {
     one.zip(other).map_or(one == other, |(one, other)| is_same_file(one, other))
 }
 
-/// Whether the configuration in force has the version of `new`, but a different content.
-fn is_overtaken(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
+/// Whether the configuration in force has `version`, which is that of `new`, but is not `new`.
+fn has_other_content(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
     daemon.configuration().is_ok_and(|in_force| {
         let parsed = cman_config::parse("", &in_force);
         in_force != new && parsed.is_ok_and(|parsed| parsed.config.config_version == version)
@@ -539,6 +547,8 @@ struct ReplacedFile<'a> {
 }
 
 impl<'a> ReplacedFile<'a> {
+    /// Writes `new` to the file, which contains `previous`. `old` is the configuration on which the
+    /// change is based.
     fn replace(
         path: &'a Path,
         previous: Option<Vec<u8>>,
@@ -562,6 +572,7 @@ impl<'a> ReplacedFile<'a> {
         Some(format!("The earlier {path} is kept as {kept}: see `cman config diff {kept}`."))
     }
 
+    /// Undoes the replacement by `new`, and removes the backup copy.
     fn restore(self, new: &[u8]) -> io::Result<()> {
         match &self.previous {
             Some(previous) if previous != new => {
@@ -574,7 +585,8 @@ impl<'a> ReplacedFile<'a> {
     }
 }
 
-/// Reads a configuration, up to the largest size that one can have.
+/// Reads a configuration file. It reads at most one byte more than the allowed size, which is
+/// enough for the parser to reject a file that is too large.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     regular_file::read(path, limit).map_err(|error| {
@@ -606,7 +618,8 @@ pub(crate) fn restart_needed(daemon: &mut Connection) -> Option<String> {
     }
 
     // A daemon up to release 0.3.0 has no diagnosis. If it needs a restart, it repeats the text of
-    // its last configuration event as an alarm.
+    // its last configuration event as an alarm. Events with `other` are about the configuration of
+    // another node, and are skipped.
     let alarms = daemon.status().ok()?.alarms;
     let events = daemon.past_events().ok()?;
     let announced = events.into_iter().rev().find_map(|event| match event.event {

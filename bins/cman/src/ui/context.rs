@@ -17,8 +17,8 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{path::PathBuf, time::Duration};
 
-/// Monitoring programs give up after 10 seconds. With a shorter timeout, the command can still tell
-/// them that the daemon hangs.
+/// How long to wait for the daemon on behalf of a monitoring program. Such programs give up after
+/// 10 seconds. With this shorter timeout, the command can still tell them that the daemon hangs.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a command waits for information that it can do without.

@@ -72,6 +72,7 @@ mod tests {
 
     #[test]
     fn a_limited_time_includes_its_limits() {
+        // The limits are 1 s and 24 hours, which is 86400 s.
         let accepted = ["0", "1", "1d", "86401"].map(|text| up_to_hours::<24>(text).is_ok());
         assert_eq!(accepted, [false, true, true, false]);
     }

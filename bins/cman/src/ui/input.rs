@@ -63,6 +63,7 @@ impl Input {
         let command = self.take(name, extent, SCRIPT_ADVICE)?;
 
         if self.source.is_none() {
+            // A terminal has handed over only the first line, even if a whole script was pasted.
             terminal::refuse_further_lines(name)?;
         }
         if self.count > 1 && command.contains('\n') {
@@ -141,6 +142,7 @@ fn refusal(sentence: &str, advice: &str) -> Failure {
 mod tests {
     use super::*;
 
+    /// A pipe that contains `text`, for a command line that gives `count` values as `-`.
     fn input(text: &str, count: usize) -> Input {
         Input::from_reader(std::io::Cursor::new(text.to_owned()), count)
     }
@@ -157,6 +159,7 @@ mod tests {
         assert_eq!(two_lines.secret("password").unwrap(), " hush ");
         assert_eq!(two_lines.command("check").unwrap(), "true");
 
+        // A script of two lines is refused, because it is not the only value.
         let mut with_script = input("hush\n#!/bin/sh\nfalse\n", 2);
         with_script.secret("password").unwrap();
         with_script.command("check").unwrap_err();
@@ -175,9 +178,11 @@ mod tests {
     fn a_value_is_never_cut_or_altered() {
         let longest = "x".repeat(VALUE_BYTES_MAX);
         assert_eq!(input(&format!("{longest}\n"), 1).secret("password").unwrap(), longest);
+        // One byte too long, with a control character, and empty.
         for wrong in [&format!("{longest}x"), "a\0b", "\n"] {
             input(wrong, 1).secret("password").unwrap_err();
         }
+        // UTF-16 instead of UTF-8, and a line that never ends.
         Input::from_reader(&b"\xff\xfea\0"[..], 1).secret("password").unwrap_err();
         Input::from_reader(std::io::repeat(b'x'), 1).secret("password").unwrap_err();
     }

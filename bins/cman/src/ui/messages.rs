@@ -7,7 +7,7 @@ use super::output;
 use std::{io, os::unix::net::UnixDatagram, path::Path};
 
 const SYSLOG_SOCKET: &str = "/dev/log";
-/// The facility `daemon` with the severity `notice`.
+/// The facility `daemon` (3) with the severity `notice` (5), which makes 29.
 const PRIORITY: u8 = (3 << 3) | 5;
 
 /// Where messages go.

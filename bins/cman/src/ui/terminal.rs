@@ -17,7 +17,8 @@ use std::{
     thread,
 };
 
-/// The longest answer, in bytes. A terminal drops what is typed beyond it.
+/// The longest line, in bytes and including its line break. A terminal drops what is typed beyond
+/// that.
 const LINE_BYTES_MAX: u64 = 4096;
 const CONTROL_C: u8 = 3;
 /// The lines of one paste arrive within this time.
@@ -55,10 +56,11 @@ pub(super) fn read_hidden(name: &str) -> Result<String, Failure> {
         settings.local_modes.remove(LocalModes::ECHO);
         settings.local_modes.insert(LocalModes::ECHONL);
     });
+    // Without a terminal there is nobody to prompt.
     let prompt = if hidden.is_some() { format!("{name}: ") } else { String::new() };
     let secret = ask(&prompt)?;
 
-    // The line break takes the last byte.
+    // A line that fills the terminal's buffer, together with its line break, may have been cut.
     if secret.len() as u64 + 1 >= LINE_BYTES_MAX {
         let sentence = format!("The value for {name} is too long for a terminal.");
         return Err(Failure::new(sentence, "Nothing was changed. Pass it through a pipe."));
@@ -66,11 +68,12 @@ pub(super) fn read_hidden(name: &str) -> Result<String, Failure> {
     Ok(secret)
 }
 
-/// Fails if further lines were pasted together with the last answer, and discards them. Otherwise
-/// the shell would run them.
+/// Fails if further lines were pasted together with the last answer. It discards those lines,
+/// because the shell would run them after this program has ended.
 pub(super) fn refuse_further_lines(name: &str) -> Result<(), Failure> {
     let terminal = stdin();
-    if poll(&mut [PollFd::new(&terminal, PollFlags::IN)], Some(&PASTE_TIME)) != Ok(1) {
+    let readable_count = poll(&mut [PollFd::new(&terminal, PollFlags::IN)], Some(&PASTE_TIME));
+    if readable_count != Ok(1) {
         return Ok(());
     }
 
@@ -102,10 +105,11 @@ pub(crate) fn quit_on_key() -> Option<Settings> {
     let settings = Settings::change(|settings| {
         settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
         settings.special_codes[SpecialCodeIndex::VMIN] = 1;
-        // Ctrl-C arrives as a key, so that the settings are restored before the signal.
+        // Make Ctrl-C an ordinary key. The thread restores the settings, and then sends SIGINT.
         settings.special_codes[SpecialCodeIndex::VINTR] = 0;
     })?;
 
+    // Ending the process does not drop the caller's copy, so the thread needs one of its own.
     let original = Settings(settings.0.clone());
     thread::spawn(move || {
         let mut keys = stdin().lock().bytes().map_while(io::Result::ok);

@@ -258,8 +258,8 @@ mod tests {
         text.split("\n##").next().unwrap()
     }
 
-    /// Returns the first paragraph that a chapter has on the option `--{long}`, as one line. If the
-    /// paragraph only refers to another command, returns the description given there.
+    /// Returns the first paragraph that the chapter `title` has on the option `--{long}`, as one
+    /// line. If the paragraph only refers to another command, returns the description given there.
     fn description(title: &str, long: &str) -> Option<String> {
         // An entry is a line with the options, and then a paragraph that begins with a colon.
         let mut entries = chapter(title).split("\n\n").filter_map(|entry| entry.split_once("\n: "));
@@ -328,6 +328,7 @@ mod tests {
                     let is_stated = match argument.get_long() {
                         Some(long) => description(title, long)
                             .is_some_and(|text| states_default(&text, &value)),
+                        // A positional argument has no entry, so search the whole chapter.
                         None => chapter(title).contains(&format!("`{value}`")),
                     };
                     if !is_stated {
@@ -360,7 +361,8 @@ mod tests {
             }
 
             // A setting can be used only from a certain feature level of the cluster. The manual
-            // says once that all services need level 2, and repeats only higher levels.
+            // says once that all services need `FeatureLevel::SERVICES`, and repeats only higher
+            // levels.
             let level = (setting.level > FeatureLevel::SERVICES).then(|| setting.level.to_string());
             let stated = text.split_once("Needs feature level ");
             let stated = stated.and_then(|(_, rest)| rest.split('.').next());

@@ -94,9 +94,9 @@ pub(super) enum ConfigVerb {
 
 impl ConfigVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        // `global.cluster()` asks the daemon for the path of the configuration. A file that is
-        // named on the command line is checked before that, so that a hanging daemon cannot delay
-        // it.
+        // `global.cluster()` asks the daemon for the path of the configuration. The check of a file
+        // that is named on the command line does not need that path. It comes first, so that a
+        // hanging daemon cannot delay it.
         if let Self::Check { file: Some(file) } = &self {
             return global.print(check::run_with_advice(file)?);
         }
@@ -105,7 +105,8 @@ impl ConfigVerb {
         let confirm = |danger: &str| global.confirm(danger);
         // Refuses a new configuration that would break a running service.
         let check_services = |current: &[u8], next: &[u8]| {
-            let services = Services::new(&global.common, global.cluster(), Duration::ZERO);
+            let no_time_limit = Duration::ZERO;
+            let services = Services::new(&global.common, global.cluster(), no_time_limit);
             services.try_configuration(current, next)
         };
 
@@ -124,8 +125,9 @@ impl ConfigVerb {
                     output::message(NO_DAEMON_WARNING);
                 }
                 let mut answer = explain::run(cluster, &args, global.common.json, Dialect::Cman)?;
-                // If the tolerance was longer until recently, failover is still slower than the
-                // printed times, and the operator is told so.
+                // The tolerance is the longest interruption that causes no failover. If it was
+                // longer until recently, failover is still slower than the printed times, and the
+                // operator is told so.
                 if args.file.is_none() {
                     answer.messages.extend(waits::earlier_times(&global.common));
                 }

@@ -4,7 +4,8 @@
 //! *method* of a node lists the devices that together fence that node.
 //!
 //! With watchdog fencing, a node that loses quorum fences itself. A program called the *guard*
-//! stops the protected programs there, or else lets the watchdog reset the machine.
+//! stops the *protected* programs there, which are those that must not run without quorum. If they
+//! do not stop in time, it lets the watchdog reset the machine.
 
 use super::{cli::Global, node::configured_name};
 use crate::{
@@ -229,12 +230,8 @@ pub(super) fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
 
     // The request has a field for the time of the fencing, which is ignored for a former machine.
     let time = 0;
-    match global.common.connect_admin()?.record_fencing_of(
-        node,
-        FORMER_MACHINE,
-        time,
-        "administrator",
-    ) {
+    let agent = "administrator";
+    match global.common.connect_admin()?.record_fencing_of(node, FORMER_MACHINE, time, agent) {
         Err(error) if error.code() == Some(ErrorCode::NotFound) => return Err(unknown()),
         result => result?,
     }
@@ -248,7 +245,7 @@ fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failu
     let cluster = global.cluster();
     let node = configured_name(&cluster, node)?;
     let remove = |file: &_| cman_edit::remove_fence_methods(file, &node, method);
-    // Try the edit on a copy, so that a mistake is reported before the question.
+    // Try the edit on a copy, so that a mistake is reported before the operator has to confirm.
     remove(&cluster.configuration()?.config)?;
 
     let what =
@@ -285,7 +282,7 @@ fn name_of_secret(option: &str) -> Option<&str> {
 
 /// Returns a warning if `node` is the first to get a method that fences through disk reservations.
 /// When that node is given access to the disks, it reserves them, which locks out every node that
-/// has no such method yet.
+/// has no such method yet. The caller has checked that the new method is of that kind.
 fn lockout_warning(parsed: &Parsed, node: &str) -> Option<String> {
     let has_storage_method = |id| parsed.fencing.devices(id).any(FenceDevice::has_storage_agent);
     let is_first = !parsed.config.nodes.iter().any(|other| has_storage_method(other.id));
@@ -342,8 +339,9 @@ impl Add {
         options.collect()
     }
 
-    /// Interprets the argument `AGENT|DEVICE`. If it names an existing device, returns that name
-    /// and no agent. Otherwise returns the name for a new device, and its agent.
+    /// Interprets the argument `AGENT|DEVICE`. If it names an existing device, and `--name` does
+    /// not ask for a new one, returns that name and no agent. Otherwise returns the name for a new
+    /// device, and its agent.
     fn device(&self, file: &EditableFile, node: &str) -> Result<(String, Option<&str>), Failure> {
         let word = self.agent_or_device.as_str();
         let document = file.document()?;
@@ -405,8 +403,9 @@ impl Watchdog {
         // The test at the end needs the daemon, so fail before any change if there is none.
         global.common.connect_admin()?;
 
-        // A node fences itself only when it loses quorum. With just two votes, a split leaves
-        // quorum to both nodes (`two_node`) or to neither.
+        // A node fences itself only when it loses quorum, so a split must leave quorum to exactly
+        // one side. With just two votes, both nodes keep it (`two_node`) or both lose it. A quorum
+        // device, or a witness on shared storage, can break that tie.
         let config = parsed_configuration(&cluster)?.config;
         let has_third_vote = config.quorum_device.is_some() || config.voting_witness().is_some();
         if config.two_node || (config.nodes.len() < 3 && !has_third_vote) {

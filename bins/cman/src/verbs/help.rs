@@ -4,6 +4,7 @@
 use super::cli::Verb;
 use clap::{Command, Subcommand};
 
+/// The title of each group, and its commands.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop", "backup", "restore", "reset"]),
     ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics"]),
@@ -12,7 +13,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Support", &["report", "debug", "version", "completions"]),
 ];
 
-/// The commands that `node confirm-off` has superseded, and those that only programs call.
+/// The commands that are listed last, under "Advanced". `node confirm-off` has superseded the first
+/// three, and only programs call the others.
 const ADVANCED: &[&str] =
     &["fence confirm", "quorum expect", "witness take", "fence automatic", "lock ctdb", "notify"];
 
@@ -33,6 +35,7 @@ Examples:
 Exit status: 0 success; 1 refused, failed or wrong usage; 2 timed out.
 ";
 
+/// Returns the template, in which clap fills in placeholders such as `{about}` and `{options}`.
 pub(super) fn template() -> String {
     let verbs = Verb::augment_subcommands(Command::new("cman"));
     let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
@@ -83,6 +86,7 @@ mod tests {
         let mut all: Vec<&str> = verbs.get_subcommands().map(Command::get_name).collect();
         all.retain(|name| !ADVANCED.contains(name));
         assert!(ADVANCED.iter().all(|words| advanced_entry(&verbs, words).is_some()));
+        // The groups list all other commands, in the order of their definition.
         assert_eq!(GROUPS.iter().flat_map(|(_, names)| *names).copied().collect::<Vec<_>>(), all);
     }
 }

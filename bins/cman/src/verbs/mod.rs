@@ -76,6 +76,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> Result<(), Failure> {
             Err(Failure::silent(FAILED))
         }
         Err(text) => {
+            // The first paragraph of clap's message is the error, and the rest is advice.
             let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
             Err(Failure::new(sentence, guesses::hint(args, error.kind()).unwrap_or(advice)))
         }
@@ -127,6 +128,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Key(KeyVerb::Rotate(args)) => key::rotate(common, &args),
         Verb::Report { output } => report::run(common, &Report { output, config: global.file() }),
         Verb::Debug { parts } => {
+            // Each part stands for some bits of the daemon's debug mask.
             debug::run(common, parts.iter().fold(0, |mask, part| mask | *part as u32))
         }
         Verb::Version => version::releases(common),
@@ -134,8 +136,9 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// Runs `cman quorum expect`. Lowering the expected votes can give this node quorum while absent
-/// nodes have it too, so the operator must confirm that those are off.
+/// Runs `cman quorum expect`. Lowering the expected votes can give this node quorum, although the
+/// absent nodes may be running with a quorum of their own. So the operator must confirm that they
+/// are off.
 fn set_expected_votes(global: &Global, votes: u32) -> Result<(), Failure> {
     let mut daemon = global.common.connect_admin()?;
     let own_node = daemon.status()?.node;

@@ -115,11 +115,14 @@ impl NodeVerb {
                 let name = name.as_str();
                 let altname = altname.as_deref();
                 let current = global.cluster().configuration()?.config;
+                // If the configuration has the IP addresses of its nodes, store one for this node
+                // too.
                 let parsed = cman_config::parse(current.name(), current.bytes()).ok();
                 let address =
                     parsed.and_then(|parsed| node_addresses::of_new_node(&parsed.config, name));
                 let node = NewNode { name, address, id, votes, votes_only, altname, fence: None };
 
+                // Repeating the command is not an error.
                 if cman_edit::has_node(&current, &node) {
                     return global.print(change::unchanged());
                 }
@@ -129,20 +132,21 @@ impl NodeVerb {
             Self::Replace { node, new_name, force, options, keyfile } => {
                 let cluster = global.cluster();
                 let old = configured_name(&cluster, &node)?;
-                let node = new_name.unwrap_or_else(|| old.clone());
-                let new = Invite { node, votes_only: false, options, keyfile };
+                let new_name = new_name.unwrap_or_else(|| old.clone());
+                let new = Invite { node: new_name, votes_only: false, options, keyfile };
                 replace::run(common, &cluster, &old, &new, force, |danger| global.confirm(danger))
             }
             Self::Remove { node, force } => remove(global, &node, force),
             Self::Drain { node, wait } => {
                 let node = configured_name(&global.cluster(), &node)?;
-                // Ask first, so that the time that the operator takes does not use up the timeout.
+                // `wait.services` starts the timeout, so ask for confirmation before that.
                 global.confirm_outage(|| outages::of_drain(common, &node))?;
                 global.print(wait.services(global).drain(&node)?)
             }
             Self::Resume { node } => {
                 let node = configured_name(&global.cluster(), &node)?;
-                global.print(Services::new(common, global.cluster(), Duration::ZERO).resume(&node)?)
+                let no_time_limit = Duration::ZERO;
+                global.print(Services::new(common, global.cluster(), no_time_limit).resume(&node)?)
             }
             Self::ConfirmOff { former: Some(id), .. } => confirm_former(global, &id),
             Self::ConfirmOff { nodes, .. } => confirm_off(global, &nodes),
@@ -152,7 +156,7 @@ impl NodeVerb {
 }
 
 fn kill_nodes(global: &Global, nodes: &[String]) -> Result<(), Failure> {
-    // A wrong name is reported before the question.
+    // A wrong name is reported before the operator has to confirm.
     let known = global.common.connect_admin()?.nodes()?;
     for name in nodes {
         kill::find(&known, name)?;
@@ -170,8 +174,9 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     let name = configured_name(&cluster, node)?;
     let removal = format!("This removes {name} from the cluster, which will no longer fence it.");
 
-    // If this is the only absent node, and the others have quorum only with the vote of the witness
-    // (the tie-breaker on shared storage), the operator must first declare that it is powered off.
+    // If `name` is the only absent node, and the others have quorum only with the vote of the
+    // witness (the tie-breaker on shared storage), the operator must first declare that the node is
+    // powered off.
     if confirm_off::is_needed_to_remove(&global.common, &name) {
         // Try the edit on a copy, so that a mistake is reported before the declaration.
         cman_edit::remove_node(&cluster.configuration()?.config, &name)?;

@@ -135,7 +135,8 @@ impl ServiceVerb {
         let answer = match self {
             Self::List => listing::list(&global.common),
             Self::Show { name } => {
-                Services::new(&global.common, global.cluster(), Duration::ZERO).show(&name)
+                let no_time_limit = Duration::ZERO;
+                Services::new(&global.common, global.cluster(), no_time_limit).show(&name)
             }
             Self::Add(add) => add.run(global),
             Self::Set(set) => set.run(global),
@@ -171,7 +172,7 @@ impl ServiceVerb {
                 Ok(Answer::text(format!("The alarm about an overlap of {name} has ended.\n")))
             }
             Self::Remove(ServiceArgs { name, wait }) => {
-                // Ask first, so that the time that the operator takes does not use up the timeout.
+                // `wait.services` starts the timeout, so ask for confirmation before that.
                 global.confirm_outage(|| outages::of_removal(&global.common, &name))?;
                 let services = wait.services(global);
                 if must_stop_first(global, &name) {
@@ -193,9 +194,9 @@ fn confirm_if_overlapped(global: &Global, name: &str) -> Result<(), Failure> {
 /// Returns whether a service must be stopped before it can be removed.
 ///
 /// A service may be configured with more time to stop than the default, and the next node waits
-/// that long before it takes over. The cluster refuses to drop that setting while the service runs
-/// (LK-13). If the configuration cannot be read, this returns `false`, and the removal then reports
-/// the error.
+/// that long before it takes over. Removing the service would also remove that setting, which the
+/// cluster refuses while the service runs (LK-13). If the configuration cannot be read, this
+/// returns `false`, and the removal then reports the error.
 fn must_stop_first(global: &Global, name: &str) -> bool {
     let file = global.cluster().configuration().ok().map(|current| current.config);
     let parsed = file.and_then(|file| cman_config::parse(file.name(), file.bytes()).ok());
@@ -206,13 +207,13 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 impl Add {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
         let ServiceArgs { name, wait } = &self.service;
-        let (steps, commands) = self.settings.read()?;
+        let (steps, shell_commands) = self.settings.read()?;
         let service = NewService {
             name,
             addresses: &addresses(&self.settings),
             steps: &steps,
             nodes: &node_names(&self.settings, global),
-            values: &self.settings.values(&commands),
+            values: &self.settings.values(&shell_commands),
         };
         wait.services(global).add(&service)
     }
@@ -221,13 +222,13 @@ impl Add {
 impl Set {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
         let ServiceArgs { name, wait } = &self.service;
-        let (steps, commands) = self.settings.read()?;
+        let (steps, shell_commands) = self.settings.read()?;
         let given = NewService {
             name,
             addresses: &addresses(&self.settings),
             steps: &steps,
             nodes: &node_names(&self.settings, global),
-            values: &self.settings.values(&commands),
+            values: &self.settings.values(&shell_commands),
         };
 
         // `--unset` takes names of options, and the configuration has XML attributes.
@@ -240,6 +241,7 @@ impl Set {
             }
         }
 
+        // The setting `unit` stands for steps of all kinds.
         let has_addresses_or_steps = given.has("address") || given.has("unit");
         if !has_addresses_or_steps && given.attributes().next().is_none() && unset.is_empty() {
             return Err(Failure::new("No setting was given.", "See `cman help service set`."));

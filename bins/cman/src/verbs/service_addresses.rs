@@ -15,7 +15,8 @@ pub(super) fn normalize(typed: &str) -> String {
 fn rewrite(typed: &str) -> Option<String> {
     let mut text = typed.trim().replacen(" dev ", "@", 1);
     if let Some((inside, rest)) = text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        // Anything else would become part of the address, such as the port in `[fd77::50]:80`.
+        // Only a prefix or an interface may follow the brackets. Otherwise `[fd77::50]:80` would
+        // turn into `fd77::50:80`, which is valid, but another address.
         if !rest.is_empty() && !rest.starts_with(['/', '%', '@']) {
             return None;
         }
@@ -24,7 +25,8 @@ fn rewrite(typed: &str) -> Option<String> {
 
     let (address, interface) = match text.split_once(['%', '@']) {
         None => (text.clone(), None),
-        // RFC 4007 puts the interface before the prefix, and many people put it after.
+        // RFC 4007 writes `fe80::50%eth0/64`, and many people write `fe80::50/64%eth0`. In both
+        // cases, `address` gets the IP address with its prefix.
         Some((address, rest)) => match rest.split_once('/') {
             Some((interface, prefix)) => (format!("{address}/{prefix}"), Some(interface)),
             None => (address.to_owned(), Some(rest)),

@@ -52,8 +52,8 @@ impl SettingOptions {
     }
 
     /// Reads all values that are given as `-` from standard input. Returns the steps, with the
-    /// secrets of their agents filled in, and the shell commands that were read, such as that of
-    /// the health check.
+    /// secret parameters of their OCF agents filled in, and the shell commands that were read, such
+    /// as that of the health check.
     ///
     /// One function reads both, because the total number of values decides how the input is divided
     /// among them.
@@ -103,6 +103,7 @@ impl SettingOptions {
         let matches = &self.matches;
         let id = setting.name;
         match setting.kind {
+            // The first three are lists, and the last two have no option.
             Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => None,
             Kind::Interface | Kind::Command | Kind::Choice(_) => {
                 Some(Value::Text(matches.get_one::<String>(id)?))
@@ -144,12 +145,15 @@ fn argument(setting: &Setting) -> Option<Arg> {
         Kind::Interface | Kind::Command => plain,
         Kind::Seconds { .. } => plain.value_parser(duration::seconds),
         Kind::Port => plain.value_parser(value_parser!(u16).range(1..)),
+        // `--name`, without a value.
         Kind::Flag => plain.action(ArgAction::SetTrue),
+        // `--name`, `--name=on` or `--name=off`.
         Kind::Switch => plain
             .value_parser(value_parser!(Switch))
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("on"),
+        // `--name on` or `--name off`.
         Kind::OnOff => plain.value_parser(value_parser!(Switch)),
         Kind::Choice(words) => plain.value_parser(PossibleValuesParser::new(words.iter().copied())),
     })

@@ -85,6 +85,8 @@ impl Init {
         } = self;
 
         let feature_level = FeatureLevel(feature_level);
+        // The feature level says which features the cluster may use. The tolerance, which is the
+        // longest interruption that causes no failover, is one of them.
         let supports_tolerance = feature_level >= FeatureLevel::TOLERANCE;
         if tolerate.is_some() && !supports_tolerance {
             return Err(Failure::new(
@@ -159,6 +161,8 @@ impl Invite {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { node, votes_only, options, keyfile, detached } = self;
         let args = options::Invite { node, votes_only, options, keyfile };
+        // The command starts a copy of itself in the background, which waits for the invited
+        // machine.
         if detached {
             return invite::wait_for_machine(&global.common, &args);
         }
@@ -233,7 +237,8 @@ impl Stop {
         let daemon = global.common.connect_if_responsive();
         let consequences =
             daemon.and_then(|daemon| Consequences::read(daemon).ok()).unwrap_or_default();
-        // The other nodes would lose quorum now, but might keep it if this node left later.
+        // `too_early` means that the other nodes would lose quorum now, but might keep it if this
+        // node left later.
         if let Some(danger) = &consequences.too_early {
             global.confirm(danger)?;
         }
@@ -299,6 +304,7 @@ impl Reset {
 
 /// Fails if this machine has no configuration file, and thus belongs to no cluster.
 fn require_configuration(global: &Global) -> Result<(), Failure> {
+    // If the check itself fails, for example for lack of permission, the file may well exist.
     if global.file().try_exists().unwrap_or(true) {
         return Ok(());
     }

@@ -37,11 +37,14 @@ use std::{
 
 /// How often the reports of the members are read.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
-/// A trial ends if no node completes a step for this long.
+/// The nodes report how many steps of the trial they have completed. It fails if none of them
+/// completes another one for this long.
 const STEP_TIMEOUT_S: u64 = 30;
 
 const MONTH_SECONDS: f64 = 30.0 * 86_400.0;
 
+/// Advice for a cluster whose feature level, which limits the features that it may use, is below
+/// `FeatureLevel::SOLE_VOTE`.
 const LEVEL_NOTE: &str = "Run `cman config level 3`, so that a lone survivor keeps running even \
     if the witness becomes unreachable.";
 
@@ -66,6 +69,7 @@ pub(crate) struct Add {
     access: Access,
 }
 
+/// The result for `--json`.
 #[derive(Serialize)]
 struct Added {
     schema: Schema,
@@ -78,25 +82,26 @@ struct Added {
     reads_per_month_per_node: u64,
 }
 
-/// `confirm` asks the operator before a disk is written.
+/// Adds or updates the witness. `confirm` asks the operator before a disk is written.
 pub(crate) fn run(
     common: &Common,
     cluster: &Cluster,
     args: &Add,
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
-    let mut asked = args.witness()?;
+    let mut requested = args.witness()?;
     let mut members = Members::connect(common)?;
     let Parsed { config, fencing, .. } = members.configuration()?;
-    asked.assign_disk(&config, &fencing);
-    let present = check_cluster(&mut members, cluster, &config, &asked)?;
-    if present.is_none() && asked.location.kind == StoreKind::Disk {
-        confirm(&disk_question(&asked.location.local_path()))?;
+    // On a shared disk, each node gets a slot of its own.
+    requested.assign_disk(&config, &fencing);
+    let present = check_cluster(&mut members, cluster, &config, &requested)?;
+    if present.is_none() && requested.location.kind == StoreKind::Disk {
+        confirm(&disk_question(&requested.location.local_path()))?;
     }
 
-    // Test the store from this node.
+    // Test the store from this node. `present` is set if the cluster has this witness already.
     let purpose = if present.is_some() { Purpose::PresentLog } else { Purpose::NewLog };
-    let mut witness = present.cloned().unwrap_or(asked);
+    let mut witness = present.cloned().unwrap_or(requested);
     let prepared =
         prepare::run(common, args.credentials.as_deref(), &args.access, purpose, &mut witness);
     let mut delay = prepared.map_err(|failure| refused(&witness, failure))?;
@@ -104,7 +109,8 @@ pub(crate) fn run(
         witness.ping = args.ping;
     }
 
-    // Test a new store from all nodes.
+    // Test a new store from all nodes. While `trial` lists the nodes that test it, the witness has
+    // no vote.
     if present.is_none() {
         witness.trial = Some(members.of(&witness.id)?.iter().map(|member| member.id).collect());
         configure(common, cluster, &witness)?;
@@ -114,7 +120,8 @@ pub(crate) fn run(
         delay = delay.max(longest_delay);
     }
 
-    // Give the witness its vote. A slower store is polled less often. The interval is never
+    // Give the witness its vote. A slower store is polled less often. A disk counts as slower than
+    // it was measured, because a takeover needs more accesses there. The poll interval is never
     // shortened, because an operator may have raised it on purpose.
     let is_disk = witness.location.kind == StoreKind::Disk;
     let poll = trial::poll_for(if is_disk { trial::delay_of_disk(delay) } else { delay });
@@ -139,6 +146,7 @@ fn answer(
     let reads = trial::reads_per_month(witness.poll, delay);
     let requests = match witness.location.kind {
         StoreKind::Disk => format!("{:.1} reads per second", reads as f64 / MONTH_SECONDS),
+        // Unlike the number of reads, that of writes is fixed: see cman-witness(8).
         _ => format!("{:.1} million reads and 86,000 writes per month", reads as f64 / 1e6),
     };
     let text = format!(
@@ -187,6 +195,7 @@ impl Add {
 
         let is_disk =
             || fs::metadata(&self.url).is_ok_and(|file| file.file_type().is_block_device());
+        // A plain path stands for a disk or a directory.
         let scheme = match self.url.starts_with('/') {
             true if is_disk() || self.url.starts_with("/dev/disk/") => "disk://",
             true => "file://",
@@ -237,6 +246,7 @@ fn check_cluster<'c>(
         return Err(Failure::new(text, "Remove it first, with `cman witness remove`."));
     }
 
+    // Validate a copy of the configuration with the new witness.
     let edited = cman_edit::set_witness(&cluster.configuration()?.config, new)?;
     if let Err(problems) = cman_config::parse("", &edited.bytes) {
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
@@ -256,8 +266,8 @@ fn check_cluster<'c>(
         return Err(Failure::new(text, "Start it, or remove it with `cman node remove`."));
     }
 
-    // `expected_votes` may still include the votes of a former quorum disk. A surviving node could
-    // then not get quorum, even with the witness.
+    // A disk may replace a quorum disk of the original cman, whose votes `expected_votes` may still
+    // include. A surviving node could then not get quorum, even with the witness.
     let expected = config.expected_votes;
     let votes = config.nodes.iter().map(|node| node.votes).sum();
     if new.location.kind == StoreKind::Disk && expected > votes {
@@ -354,18 +364,22 @@ fn is_any_vote_new(members: &mut Members) -> Result<bool, Failure> {
     Ok(problems.any(|problem| problem.code == ProblemCode::WitnessVoteNew))
 }
 
-/// Returns when the vote counts on all members.
+/// Waits until the vote counts on all members. Fails if a member still could not take over with it
+/// at the deadline.
 fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), Failure> {
     let token_ms = members.daemon.status()?.promise.token_ms;
     let deadline = vote_deadline(witness, token_ms);
-    // A new vote counts after about two and a half poll intervals and a token timeout. Members of
-    // release 0.6.0 and earlier do not announce that wait, so it is timed here as well.
+    // A new vote counts after about two and a half poll intervals and a token timeout, which is how
+    // long a silent node counts as alive. Members of release 0.6.0 and earlier do not announce that
+    // wait, so it is timed here as well.
     let counts_after = witness.poll * 5 / 2 + Duration::from_millis(token_ms);
     let mut all_ready_since = Instant::now();
 
     loop {
         let all = members.of(&witness.id)?;
-        match all.iter().find(|member| !member.could_take_over()) {
+        let unready = all.iter().find(|member| !member.could_take_over());
+        match unready {
+            // All members have the vote, but it may be too new to count.
             None if all_ready_since.elapsed() < counts_after => {}
             None if !deadline.has_passed() && is_any_vote_new(members)? => {}
             None => return Ok(()),

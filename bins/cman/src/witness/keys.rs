@@ -1,8 +1,9 @@
 //! `cman witness keys`: replaces the access keys of the bucket that holds the witness.
 //!
-//! Expired keys can cost a node its quorum, and the configuration cannot be changed without quorum.
-//! So a node without quorum first uses the new keys locally, and stores them in the configuration
-//! once quorum is back (W-13).
+//! The witness is a tie-breaker, which each node must be able to read in order to get its vote. So
+//! expired keys can cost a node its quorum, and the configuration cannot be changed without quorum.
+//! Therefore a node without quorum first uses the new keys locally, and stores them in the
+//! configuration once quorum is back (W-13).
 
 use super::{
     members::Members,
@@ -37,6 +38,7 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Ans
 
     let has_quorum = members.daemon.status()?.quorum.quorate;
     let purpose = if has_quorum { Purpose::PresentLog } else { Purpose::LocalUse };
+    // This tests the keys against the bucket, and puts them into `witness`.
     prepare::run(common, args.file.as_deref(), &args.access, purpose, &mut witness).map_err(
         |failure| Failure {
             sentence: format!("The keys were not replaced: {}", failure.sentence),

@@ -19,8 +19,9 @@ const TRANSIENT: [ProblemCode; 3] =
 const LASTING: [ProblemCode; 3] =
     [ProblemCode::WitnessUnreachable, ProblemCode::WitnessDenied, ProblemCode::WitnessFailing];
 
-/// If the witness does not work, this only prints a warning, because the node has started and has
-/// quorum.
+/// Waits until the daemon reports no problem with the witness on this node. If the witness does not
+/// work, or the wait takes too long, this only prints a warning, because the node has started and
+/// has quorum.
 pub(crate) fn wait(
     common: &Common,
     deadline: Deadline,
@@ -40,6 +41,7 @@ pub(crate) fn wait(
             daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
         problems.retain(|problem| problem.node == Some(status.node));
 
+        // If the daemon says why the vote is delayed, pass that on once.
         let delay = problems.iter().find(|problem| problem.code == ProblemCode::VoteDelayed);
         if let Some(delay) = delay
             && !has_explained_delay

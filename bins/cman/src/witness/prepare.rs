@@ -71,6 +71,7 @@ pub(super) fn run(
         );
     }
 
+    // Only the options that have a value are passed on. A new log has no id yet.
     let options = [
         ("--endpoint", witness.endpoint.as_deref().map(OsStr::new)),
         ("--credentials", keys.map(Path::as_os_str)),

@@ -45,10 +45,13 @@ struct MemberJson<'a> {
 
 /// The exit status is 0 if the witness votes for all members without a problem.
 pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
-    let mut daemon = Members::connect_to_read(common)?;
-    let witness = daemon.voting_witness()?;
-    let config = daemon.configuration()?.config;
-    let members = daemon.of(&witness.id)?;
+    let mut connection = Members::connect_to_read(common)?;
+    let witness = connection.voting_witness()?;
+    let config = connection.configuration()?.config;
+    let members = connection.of(&witness.id)?;
+
+    // Each member reports the last record that it has read, as a number and the nodes that it
+    // names.
     let records = members.iter().filter_map(|member| member.report.as_ref()?.record.as_ref());
     let last_record = records.max_by_key(|(number, _)| *number);
 

@@ -21,8 +21,10 @@ use std::time::Duration;
 
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A new vote normally counts within this many poll intervals, plus a token timeout.
+/// A new vote normally counts within this many of the intervals at which the log is read, plus the
+/// token timeout, after which a silent node counts as dead.
 const POLLS_UNTIL_VOTE_COUNTS: u32 = 3;
+/// A wait for the vote gives up after this multiple of the normal time, plus the margin.
 const DEADLINE_FACTOR: u32 = 4;
 const DEADLINE_MARGIN_S: u64 = 5;
 
@@ -53,6 +55,7 @@ pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
     let Some(witness) = config.voting_witness() else { return Ok(()) };
 
     let deadline = vote_deadline(witness, members.daemon.status()?.promise.token_ms);
+    // The witness votes only if its last record names exactly the members, so one vote is enough.
     let read = || members.of(&witness.id).map(|all| all.iter().any(|member| member.has_vote));
     if !deadline.poll(QUORUM_INTERVAL, read, |&has_vote| has_vote)? {
         return Err(Failure::new(
@@ -67,9 +70,9 @@ pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
 /// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their
 /// fencing.
 ///
-/// A node is skipped if it has joined or has been fenced in the meantime. So is a node that is
-/// known to have an armed watchdog. The watchdog fences it within seconds, which is safe even if
-/// the operator is wrong.
+/// A node is skipped if it has no fence method, or has joined or has been fenced in the meantime.
+/// So is a node that is known to have an armed watchdog (`guard_ms`). The watchdog fences it within
+/// seconds, which is safe even if the operator is wrong.
 pub(crate) fn confirm_off(
     common: &Common,
     parsed: &Parsed,
@@ -84,14 +87,14 @@ pub(crate) fn confirm_off(
                 && state.guard_ms.is_none()
         };
         if state.is_none_or(needs_confirmation) {
+            // The period tells this loss of the node from earlier and later ones.
             record::confirmed(&common.run_dir, node.id, state.map(|state| state.period))?;
         }
     }
     Ok(())
 }
 
-/// A generous deadline for a new vote to count. `token_ms` is the timeout after which a silent node
-/// counts as dead.
+/// A generous deadline for a new vote to count. `token_ms` is the token timeout.
 pub(super) fn vote_deadline(witness: &WitnessConfig, token_ms: u64) -> Deadline {
     let token = Duration::from_millis(token_ms);
     let expected = witness.poll * POLLS_UNTIL_VOTE_COUNTS + token;
