@@ -42,8 +42,9 @@ fn with_default_token_timeout() -> Scale {
 #[test]
 fn sixteen_nodes_that_start_together_form_a_cluster_in_time() -> Result<()> {
     let _alone = alone();
+    let nodes = 16;
     let limit_s = 4.0;
-    check_all(&formation::together(&with_default_token_timeout(), 16, limit_s)?)
+    check_all(&formation::together(&with_default_token_timeout(), nodes, limit_s)?)
 }
 
 #[test]
@@ -82,8 +83,10 @@ fn overloaded(case: Case) -> Result<Cluster> {
     let outcome = overload::on_cman(&mut cluster, case, span, |node| program.command(node))?;
 
     let details = format!("{outcome:?}\n{}", cluster.log_tails());
+    // No other user has lost its quorum or a lock, or has waited long.
     assert_eq!(outcome.losses, 0, "{details}");
     assert!(outcome.message_wait_ms < 2000.0 && outcome.lock_wait_ms < Some(2000.0), "{details}");
+    // The flood itself got through, and no daemon has buffered too much of it.
     assert!(outcome.kilobytes_per_second > 1000.0 && outcome.memory_mib < 190.0, "{details}");
     Ok(cluster)
 }
@@ -113,12 +116,14 @@ fn a_slow_port_slows_only_the_flood() -> Result<()> {
     Ok(())
 }
 
-/// This test runs alone, because it has only a fraction of a second to restart the daemon.
+/// The coordinator is the node that proposed the current list of members. This test runs alone,
+/// because it has only a fraction of a second to restart the daemon.
 #[test]
 fn a_member_or_the_coordinator_restarts_at_once() -> Result<()> {
     let _alone = alone();
-    for coordinator in [false, true] {
-        check_all(&restart::at_once(&Scale::short(), 3, coordinator)?)?;
+    let nodes = 3;
+    for restarts_coordinator in [false, true] {
+        check_all(&restart::at_once(&Scale::short(), nodes, restarts_coordinator)?)?;
     }
     Ok(())
 }
@@ -224,7 +229,8 @@ mod measured {
     #[test]
     fn member_behind_the_repair_buffer_is_evicted() -> Result<()> {
         let _alone = alone();
-        // At half the rate the repair buffer still fills in time, and slow machines can follow.
+        // The repair buffer keeps messages for a member that has missed them. At half the usual
+        // rate it still fills in time, and slow machines can follow.
         let load = Load { rate: hold_back::FAST.rate / 2, ..hold_back::FAST };
         check_all(&hold_back::member_left_behind(&Scale::short(), load)?)
     }

@@ -2,6 +2,9 @@
 //!
 //! Like corosync, cman admits the users that are listed in the `uidgid` settings, for example for
 //! Pacemaker. They connect to `users.sock`, which has fewer rights than the sockets of root.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::{cluster, daemon};
 use anyhow::{Result, ensure};
@@ -18,8 +21,9 @@ for user in alice bob hacluster; do
     LD_LIBRARY_PATH=/usr/lib/cman/lib corosync-cmapctl -s uidgid.uid.$(id -u $user) u8 1
 done";
 
-/// Adds a service whose check contains a secret. Also makes a run directory in which the command
-/// `cman` finds `users.sock` under the names of the other sockets.
+/// Adds a service whose health check contains a secret. Also makes a run directory in which
+/// `users.sock` has the names of root's sockets. With it, the command `cman` sends even privileged
+/// requests there, so that the daemon has to refuse them.
 const SERVICE_AND_LINKS: &str = "
 printf '[Service]\\nExecStart=/bin/sleep infinity\\n' >/etc/systemd/system/idle.service
 systemctl daemon-reload
@@ -28,7 +32,7 @@ install -d -o alice /tmp/links
 for name in cman.sock admin.sock; do ln -s /run/cman/users.sock /tmp/links/$name; done
 ln -s /run/cman/lease /tmp/links/lease";
 
-/// Opens handles of `libcpg` until the daemon refuses one, and keeps them.
+/// Opens handles of `libcpg` until the daemon refuses one, and keeps them. The result 1 is `CS_OK`.
 const LEAK_CONNECTIONS: &str = "
 import ctypes, time
 cpg = ctypes.CDLL('/usr/lib/cman/lib/libcpg.so.4')
@@ -64,7 +68,8 @@ fn an_admitted_user_can_neither_run_commands_as_root_nor_read_secrets() -> Resul
     let printed = output_of(&format!("{cman} config show"))?;
     ensure!(!printed.contains("a-secret"), "{printed}");
 
-    // `corosync-qdevice` would run this heuristic as root.
+    // alice may neither set a heuristic, which `corosync-qdevice` would run as root, nor admit
+    // another user.
     let cmapctl = format!("{WITH_LIBRARIES} corosync-cmapctl");
     for setting in ["quorum.device.heuristics.exec_a str /bin/true", "uidgid.uid.65534 u8 1"] {
         let printed = output_of(&format!("{cmapctl} -s {setting}"))?;
@@ -98,7 +103,7 @@ fn an_admitted_user_can_neither_run_commands_as_root_nor_read_secrets() -> Resul
 fn users_who_leak_connections_do_not_shut_out_root() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, ADMIT_USERS)?;
-    let before = daemon(&machines, 1)?;
+    let daemon_pid = daemon(&machines, 1)?;
 
     std::fs::write(machines.path(1, "opt/leak.py")?, LEAK_CONNECTIONS)?;
     for user in ["alice", "bob"] {
@@ -107,9 +112,10 @@ fn users_who_leak_connections_do_not_shut_out_root() -> Result<()> {
         machines.repeat(1, &format!("journalctl -u {user} | grep ': refused'"), TIMEOUT)?;
     }
 
+    // Root can still connect, and the log names a user whose connection was refused.
     machines.run(1, &format!("{WITH_LIBRARIES} corosync-cpgtool"))?;
     machines.run(1, "cman run job --timeout 30 -- true")?;
     machines.run(1, "journalctl -u cman | grep \"refused a connection of user $(id -u bob) \"")?;
-    ensure!(daemon(&machines, 1)? == before, "the daemon has restarted");
+    ensure!(daemon(&machines, 1)? == daemon_pid, "the daemon has restarted");
     Ok(())
 }

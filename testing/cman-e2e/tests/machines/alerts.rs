@@ -1,5 +1,8 @@
 //! Tests how cman reports on services that are systemd units: in alerts, in the service list, and
 //! in the history that `cman why` shows.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::cluster;
 use anyhow::Result;
@@ -43,6 +46,8 @@ fn a_removed_service_is_listed_until_it_has_stopped() -> Result<()> {
     machines.run_on(&machines.all(), SLOW_TO_STOP)?;
     machines.run(1, "cman service add db --unit db --fencing off --nodes n1,n2")?;
 
+    // The removal times out, because the stop hangs. Meanwhile the service is still listed on n1,
+    // and the cluster does not count as healthy.
     machines.run(1, "cman --yes service remove db --timeout 2s || true")?;
     machines.run(2, "cman service list | grep '^db .* n1'")?;
     machines.run(2, "! cman check")?;
@@ -78,7 +83,8 @@ fn the_history_tells_planned_work_from_failures() -> Result<()> {
     history_has("stopped by an operator for .*it was removed")?;
     history_has("its program crashed on n1")?;
 
-    // The unit cannot start on n2, which lacks the file.
+    // The unit cannot start on n2, which lacks `/root/works`. That failure is still reported after
+    // a restart of `cman-services`, the program that runs the services.
     machines.run(1, "! cman service move db n2")?;
     machines.repeat(2, "test -e /var/lib/cman/failed-starts/db", TIMEOUT)?;
     machines.run(2, "systemctl restart cman-services")?;

@@ -57,10 +57,10 @@ impl<'a> Controller<'a> {
     }
 
     /// Runs a command of the page, and returns the number of machines that it left unchanged.
-    fn play(&self, line: &str) -> Result<usize> {
+    fn count_unchanged_by(&self, line: &str) -> Result<usize> {
         ensure!(PAGE.contains(&format!("{line}\n")), "the manual does not have `{line}`");
 
-        // In the network namespace of a machine, Ansible can reach nothing but the lab.
+        // Ansible runs in the network namespace of n2, where it can reach only the test machines.
         let mut ansible = self.machines.lab().command(2, "env");
         ansible.args(line.split(' ')).current_dir(&self.directory);
         ansible.env("HOME", &self.directory).env("LC_ALL", "C.UTF-8");
@@ -82,25 +82,30 @@ fn the_playbook_builds_a_cluster_changes_nothing_twice_and_replaces_a_machine() 
     controller.allow_login(&machines.all())?;
     let playbook = "ansible-playbook -i inventory cluster.yml";
 
-    // The first run changes all machines, and creates the cluster with its service.
-    ensure!(controller.play(&format!("{playbook} -e founder=n1"))? == 0);
+    // The first run changes all machines, and creates the cluster with its service, whose address
+    // is 10.77.0.50.
+    ensure!(controller.count_unchanged_by(&format!("{playbook} -e founder=n1"))? == 0);
     wait_for_members(&machines, 3)?;
     machines.repeat(3, "ping -c 1 -W 1 10.77.0.50", TIMEOUT)?;
 
     // A second run changes nothing.
     let configuration = machines.run(2, "cman config show")?;
-    ensure!(controller.play(playbook)? == 3, "the second run has changed a machine");
+    ensure!(controller.count_unchanged_by(playbook)? == 3, "the second run has changed a machine");
     ensure!(machines.run(2, "cman config show")? == configuration);
 
     // n1 dies, and is replaced by a new machine, which the playbook brings into the cluster.
     machines.cut_power(1)?;
+    // `M` marks a member, so this waits until the loss has been noticed.
     machines.repeat(2, "test $(cman_tool nodes | grep -c ' M ') = 2", TIMEOUT)?;
     machines.run(2, "cman node replace n1 --yes")?;
     let configuration = machines.run(2, "cman config show")?;
     machines.renew(1)?;
     machines.boot(&[1])?;
     controller.allow_login(&[1])?;
-    ensure!(controller.play(playbook)? == 2, "only the new machine should have changed");
+    ensure!(
+        controller.count_unchanged_by(playbook)? == 2,
+        "only the new machine should have changed"
+    );
     wait_for_members(&machines, 3)?;
     ensure!(machines.run(1, "cman config show")? == configuration);
     machines.repeat(1, "ping -c 1 -W 1 10.77.0.50", TIMEOUT)

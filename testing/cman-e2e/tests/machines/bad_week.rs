@@ -41,7 +41,7 @@ enum Store {
         /// The nodes reach the server through this proxy, which can make it unreachable.
         relay: Relay,
     },
-    /// Without MinIO.
+    /// A directory that both nodes share.
     Directory,
 }
 
@@ -58,8 +58,8 @@ impl Store {
         Ok(Self::Bucket { server, relay })
     }
 
-    /// Returns the steps of a page of the manual. For a directory, they get another URL and no
-    /// keys.
+    /// Returns the steps, or blocks of commands, of a page of the manual. The manual assumes a
+    /// bucket, so for a directory they get another URL and no keys.
     fn steps(&self, page: &str) -> Result<Vec<Step>> {
         let mut steps = steps(page)?;
         if matches!(self, Self::Directory) {
@@ -132,6 +132,7 @@ impl PairWithStore {
         let client = WebClient::start(machines.lab_mut(), OUTSIDE, "10.77.0.50:80".parse()?)?;
 
         let mut reader = Reader::new(machines, 2);
+        // The section "Try it" is about a power cut, which must come later here.
         let is_part_of_setup =
             |step: &&Step| is_in_witness_chapter(step) && step.section.title != "5. Try it";
         for step in store.steps("two-nodes")?.iter().filter(is_part_of_setup) {
@@ -143,6 +144,7 @@ impl PairWithStore {
 
     /// Follows each section of the page, and then checks that the replacement of n1 can take over.
     fn follow_manual(&mut self) -> Result<()> {
+        // The page begins with a survivor that is drained, which means that it may run no service.
         self.reader.machines.run(1, "cman node drain n2")?;
         self.expect_no_gap("the drain", "n1")?;
 
@@ -157,6 +159,7 @@ impl PairWithStore {
             self.expect_no_gap(title, "n2")?;
         }
 
+        // The new n1 takes over, including the address 10.77.0.51 that the page has added.
         self.reader.machines.cut_power(2)?;
         println!("The failover: a gap of {:.1?}", self.client.gap_until("n1", TAKEOVER_MAX)?);
         self.reader.machines.repeat(1, "ip address | grep 10.77.0.51/", TIMEOUT)?;
@@ -169,6 +172,7 @@ impl PairWithStore {
     fn reset(&self) -> Result<()> {
         let machines = &self.reader.machines;
         machines.run(1, "systemctl enable nginx cman-key-rotation.timer && cman --yes reset")?;
+        // Nothing of the cluster is left, and nginx runs only if it is started by hand.
         machines.run(1, IS_LIKE_NEW)?;
         machines.run(1, "! pidof nginx && ! ip address | grep 10.77.0.5")?;
         machines.run(1, "! systemctl is-enabled nginx cman-key-rotation.timer")?;
@@ -217,6 +221,8 @@ impl PairWithStore {
         self.expect_no_gap("the minute without the store", "n2")
     }
 
+    /// Checks that no request has failed since the last check, and that `server` answers. `step`
+    /// names what has happened, for the error message.
     fn expect_no_gap(&self, step: &str, server: &str) -> Result<()> {
         sleep(AFTERMATH);
         let gap =

@@ -3,6 +3,9 @@
 //!
 //! A name server may be down, and cloud-init rewrites `/etc/hosts` at each boot. So `cman init`
 //! resolves the names once, and stores the addresses in the configuration (CF-17).
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::installed;
 use anyhow::Result;
@@ -35,6 +38,7 @@ fn reboot_in_turn(database: &Database) -> Result<()> {
     for &server in database.servers() {
         machines.shut_down(server)?;
         machines.boot(&[server])?;
+        // The boot has really rewritten the file, and yet the service gets a standby again.
         machines.run(server, "grep \"127.0.1.1 $(uname -n)\" /etc/hosts")?;
         machines.repeat(server, "cman status | grep 'standby: n'", 2 * TIMEOUT)?;
         database.wait_for_row()?;
@@ -45,6 +49,7 @@ fn reboot_in_turn(database: &Database) -> Result<()> {
 #[test]
 fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Result<()> {
     let machines = installed(2)?;
+    // The last line of the output is the command with which n2 joins.
     let join = machines.run(1, "cman init alpha n1 n2 | tail -n 1")?;
     machines.run(2, &format!("{REWRITE_HOSTS_AT_BOOT}\nsystemd-tmpfiles --create hosts.conf"))?;
     machines.run(2, &join)?;
@@ -65,7 +70,7 @@ fn renumber(old: &str, new: &str) -> String {
     format!("ip address del {old}/24 dev eth0; ip address add {new}/24 dev eth0")
 }
 
-/// Follows the two procedures of `docs/manual/nodes.md`.
+/// Follows the two procedures of `docs/manual/nodes.md` for changing the IP address of a node.
 #[test]
 fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Result<()> {
     let machines = installed(3)?;
@@ -101,6 +106,7 @@ fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Resu
     machines.run(1, "cman init alpha n1 && cman wait --quorum --timeout 60")?;
     machines.run(1, "cman alert set 'mail root' --delay 1s")?;
     machines.run(1, "cman stop && mv /etc/cluster/cman.key /root")?;
+    // While the daemon is merely stopped, the advice is to start it.
     expect_words(&machines.run(1, "! cman status 2>&1")?, &["cman start"])?;
 
     machines.shut_down(1)?;
@@ -110,6 +116,7 @@ fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Resu
     machines.repeat(1, "grep 'alpha: NO DAEMON' /var/log/mails", TIMEOUT)?;
     machines.run(1, "grep cman.key /var/log/mails")?;
 
+    // systemd keeps trying, so the daemon starts as soon as its key is back.
     machines.run(1, "mv /root/cman.key /etc/cluster")?;
     machines.repeat(1, "cman wait --quorum --timeout 1", TIMEOUT)
 }

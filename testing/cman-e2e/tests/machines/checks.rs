@@ -31,6 +31,7 @@ fn expect(machines: &Machines, prefix: &str, check: &str, status: u8) -> Result<
 }
 
 /// The check blames the node if the program's data `directory` is not on a mount of the service.
+/// `/run` stands for any mount that does not contain the data.
 fn expect_disk_is_checked(machines: &Machines, check: &str, directory: &str) -> Result<()> {
     expect(machines, &format!("CMAN_MOUNTS='/run\n{directory}'"), check, PASSES)?;
     expect(machines, "CMAN_MOUNTS=/run", check, NODE_FAULT)
@@ -73,7 +74,9 @@ fn expect_instance_is_checked(machines: &Machines, check: &str, unit: &str) -> R
     machines.run(1, "systemctl stop other").map(drop)
 }
 
-/// A refused login raises only an alarm, unless the port or the data directory shows a fault.
+/// `check` has arguments with which its login is refused. That raises only an alarm, unless cman's
+/// test of the port has failed too, or the data, which is under `/var/lib`, is not on a mount of
+/// the service.
 fn expect_login_proves_nothing(machines: &Machines, check: &str, unit: &str) -> Result<()> {
     expect(machines, "", check, BUSY)?;
     expect(machines, "CMAN_PORT_CHECK=failed", check, FAILS)?;
@@ -113,6 +116,7 @@ fn expect_hang_with_stuck_thread(machines: &Machines, check: &str, thread: &str)
 
 const INSERT_IN_MARIADB: &str = "mariadb --user app -e 'INSERT INTO shop.orders VALUES (1)'";
 
+/// The server speaks German, because the check must not depend on the language of its errors.
 const START_MARIADB: &str = r"
     printf '[mariadbd]\nlc_messages=de_DE\nmax_connections=10\nlog_bin\n' \
         >/etc/mysql/conf.d/test.cnf
@@ -123,6 +127,7 @@ const START_MARIADB: &str = r"
 #[test]
 fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     let machines = &installed(1)?;
+    // The program has not been started yet.
     expect(machines, "", "mariadb", NODE_FAULT)?;
     machines.run(1, START_MARIADB)?;
     expect_disk_is_checked(machines, "mariadb", "/var/lib/mysql")?;
@@ -139,7 +144,7 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     machines.run(1, "rm .my.cnf")?;
 
     // The check passes during a backup. The client takes the backup's lock, and runs the check
-    // while it holds it.
+    // while it holds that lock. `rm` fails unless the check has passed.
     for lock in ["FLUSH TABLES WITH READ LOCK", "BACKUP STAGE START; BACKUP STAGE BLOCK_COMMIT"] {
         let input = format!("{lock};\nsystem timeout 30 {CHECKS}/mariadb && touch passed");
         machines.run(1, &format!("echo '{input}' | mariadb; rm passed"))?;
@@ -154,7 +159,8 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     machines.run(1, &format!("systemctl stop 'client*'; mariadb -e '{semi_sync} = OFF'"))?;
     expect(machines, "", "mariadb", PASSES)?;
 
-    // The ordinary clients leave only the connection that is reserved for root.
+    // Ten ordinary clients leave only the connection that is reserved for root. Error 1040 means
+    // "too many connections".
     start_clients(machines, 10, "mariadb --user app -e 'DO SLEEP(600)'")?;
     machines.repeat(1, "mariadb --user app -e 'DO 1' 2>&1 | grep 1040", TIMEOUT)?;
     expect(machines, "", "mariadb", BUSY)?;
@@ -191,6 +197,7 @@ END";
 fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     let machines = &installed(1)?;
     let with_page = "haproxy http://localhost/up";
+    // The program has not been started yet.
     expect(machines, "", "haproxy", NODE_FAULT)?;
     expect(machines, "", with_page, NODE_FAULT)?;
     machines.run(1, &format!("{FRONTENDS}\nsystemctl start haproxy"))?;
@@ -198,10 +205,11 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     expect_instance_is_checked(machines, with_page, "haproxy")?;
     expect_silence(machines, with_page, "journalctl -u haproxy")?;
     expect_silence(machines, "haproxy", "journalctl -u haproxy")?;
+    // Nothing listens on port 81. A name that does not resolve is not the fault of HAProxy.
     expect(machines, "", "haproxy http://localhost:81/", FAILS)?;
     expect(machines, "", "haproxy http://no-name-server.invalid/up", BUSY)?;
 
-    // The check ignores the user's settings for curl.
+    // The check ignores the user's settings for curl, which would send it to the closed port 81.
     machines.run(1, "echo 'connect-to = ::127.0.0.1:81' >.curlrc")?;
     expect(machines, "http_proxy=http://127.0.0.1:81", with_page, PASSES)?;
 
@@ -219,7 +227,7 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     expect(machines, "", with_page, FAILS)?;
     machines.run(1, "nft delete table ip test")?;
 
-    // The frontends are overloaded.
+    // The frontends are overloaded. That shows only if the check is given a URL to request.
     start_clients(machines, 2, "bash -c 'exec sleep 600 </dev/tcp/127.0.0.1/80'")?;
     expect(machines, "", with_page, BUSY)?;
     machines.run(1, "bash -c 'for client in $(seq 100); do true </dev/tcp/127.0.0.1/82; done'")?;
@@ -233,11 +241,13 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
 #[test]
 fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     let machines = &installed(1)?;
+    // The program has not been started yet.
     expect(machines, "", "redis", NODE_FAULT)?;
     machines.run(1, "echo 'bind *' >>/etc/redis/redis.conf; systemctl start redis-server")?;
     expect_disk_is_checked(machines, "redis", "/var/lib/redis")?;
     expect_instance_is_checked(machines, "redis", "redis-server")?;
     expect_silence(machines, "redis", "cat /var/log/redis/*")?;
+    // The checks have left no key behind.
     machines.run(1, "test $(redis-cli dbsize) = 0")?;
 
     // In protected mode, Redis rejects the clients that connect to the address of the service.
@@ -257,6 +267,7 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     machines
         .run(1, "test $(pgrep -cx redis-cli) = 1; systemctl kill --signal CONT redis-server")?;
 
+    // While writes are paused, the check must answer "busy" instead of hanging.
     machines.run(1, "redis-cli client pause 600000 write")?;
     expect(machines, "timeout 5", "redis", BUSY)?;
     machines.run(1, "redis-cli client unpause")?;
@@ -280,12 +291,14 @@ const START_POSTGRESQL: &str = "
 fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     let machines = &installed(1)?;
     let unit = "postgresql@17-main";
+    // The program has not been started yet.
     expect(machines, "", "postgresql", NODE_FAULT)?;
     machines.run(1, START_POSTGRESQL)?;
     expect_disk_is_checked(machines, "postgresql", "/var/lib/postgresql")?;
     expect_instance_is_checked(machines, "postgresql", unit)?;
     expect_login_proves_nothing(machines, "postgresql --username nobody", unit)?;
     expect_login_proves_nothing(machines, "postgresql --username app --dbname app", unit)?;
+    // No server has this port. If the port of the service works, the check is only misconfigured.
     expect(machines, "", "postgresql --port 5433", NODE_FAULT)?;
     expect(machines, "CMAN_PORT_CHECK=passed", "postgresql --port 5433", BUSY)?;
     expect_silence(machines, "postgresql", "cat /var/log/postgresql/*")?;
@@ -298,7 +311,8 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
     machines.run(1, &format!("pg_conftool 17 main remove synchronous_standby_names; {reload}"))?;
     expect(machines, "", "postgresql", PASSES)?;
 
-    // Five clients take all connections but the three that are reserved for the superuser.
+    // Five clients take all connections but the three that are reserved for the superuser. The
+    // server's messages are in German, hence "reserviert".
     start_clients(machines, 5, "bash -c 'exec psql -U app < <(sleep 600)'")?;
     machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", TIMEOUT)?;
     expect(machines, "", "postgresql", BUSY)?;

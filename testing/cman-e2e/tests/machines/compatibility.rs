@@ -31,10 +31,12 @@ struct Intended {
     facts: &'static [&'static str],
 }
 
-/// The test also fails for an entry that no longer applies, so each release empties this list.
+/// The test also fails for an entry whose difference does not appear. So the list has to be emptied
+/// after each release.
 const INTENDED: &[Intended] = &[];
 
-/// The commands that run in every state. They change nothing.
+/// The commands that run in every state, each with the format of its output, which decides what
+/// facts are taken from it. They change nothing.
 const QUERIES: &[(Format, &str)] = &[
     (Json, "cman config explain --json"),
     (Classic, "cman_tool status"),
@@ -75,7 +77,8 @@ const FAILURES: [&str; 6] = [
     "fence_node unknown",
 ];
 
-/// Long enough that a busy host does not make a node late, which would change the verdict.
+/// The time after which a silent node counts as dead. It is long enough that a busy host does not
+/// make a node seem late, which would change what `cman status` reports.
 const TOKEN_MS: u64 = 6000;
 
 /// A cluster, and the facts that its commands have printed so far.
@@ -113,7 +116,9 @@ impl Recording {
         self.run("change", Json, &format!("{command} --json"))
     }
 
-    /// Waits until the metrics match a pattern that identifies a state, and records all queries.
+    /// Waits until the cluster has reached a state, and records all queries. The state is
+    /// recognized by a line of `cman metrics`, whose name and value match `cman_` followed by
+    /// `pattern`.
     fn observe(&mut self, state: &str, pattern: &str) -> Result<()> {
         self.machines.repeat(1, &format!("cman metrics | grep '^cman_{pattern}'"), TIMEOUT)?;
         // The web server caches its answer, which could still describe the previous state.
@@ -126,7 +131,8 @@ impl Recording {
     }
 }
 
-/// Takes a cluster through its states, with the package that this variable names.
+/// Takes a cluster through its states, with the package whose path is in the environment variable
+/// `package`.
 fn record(package: &str) -> Result<Facts> {
     let machines = installed_from(package, 3)?;
     machines.configure(&Conf::new(3).token(TOKEN_MS))?;
@@ -222,11 +228,15 @@ fn an_intended_difference_must_appear_and_only_in_its_states() {
         ])
     };
     let old = facts("OK", "OK");
+
+    // The verdict changes only in the listed state.
     assert!(violations(&old, &facts("OK", "WARNING"), &intended).is_empty());
+    // It changes in another state too.
     assert_eq!(
         violations(&old, &facts("WARNING", "WARNING"), &intended),
         ["healthy: verdict was `OK`, and is now `WARNING`"]
     );
+    // It does not change at all.
     assert_eq!(
         violations(&old, &old, &intended),
         ["`verdict` is listed, but has no new value (a correction)"]

@@ -1,5 +1,7 @@
 //! Checks that the Debian package contains the documents that it refers to, and that its list of
 //! files is sound.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::installed;
 use anyhow::{Context, Result, ensure};
@@ -19,6 +21,7 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
         machines.run(1, &format!("ls /usr/share/man/man{section}/{name}.{section}.gz"))?;
     }
 
+    // Each Markdown link is a URL, or names a file in the package.
     let links = machines.run(1, "grep -Eoh '\\]\\([^)]*\\)' /usr/share/doc/cmand/*.md || true")?;
     for link in links.lines().map(|link| link.trim_matches([']', '(', ')'])) {
         let file = link.split('#').next().unwrap_or_default();
@@ -37,6 +40,7 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
 fn the_package_has_checksums_and_only_usual_paths() -> Result<()> {
     let machines = installed(1)?;
     let files = machines.run(1, "dpkg --listfiles cmand")?;
+    // No file is in `/lib` instead of `/usr/lib`, and no manual page has an empty name.
     ensure!(!files.contains("\n/lib") && !files.contains("/.7"), "{files}");
     machines
         .run(1, "dpkg-deb --info /root/cmand_*.deb md5sums | (cd / && md5sum --check --quiet)")?;

@@ -1,5 +1,7 @@
 //! Tests the RPM and the tarball: their installation, upgrade and removal. Most other tests use the
 //! Debian package.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{daemon, handbook::follow_tutorial, installed_from};
 use anyhow::{Context, Result, ensure};
@@ -27,9 +29,9 @@ fn install_again_and_remove(machines: &Machines, again: &str, remove: &str) -> R
     machines.run(1, "! ls /etc/systemd/system/*.wants | grep cman && getent group cman")?;
     machines.run(1, "cman init alpha n1 && systemctl is-enabled cman && cman-libraries enable")?;
 
-    let before = daemon(machines, 1)?;
+    let daemon_pid = daemon(machines, 1)?;
     expect_words(&machines.run(1, again)?, &["systemctl restart cman"])?;
-    ensure!(daemon(machines, 1)? == before, "the installation restarted the daemon");
+    ensure!(daemon(machines, 1)? == daemon_pid, "the installation restarted the daemon");
 
     machines.run(1, &format!("{remove} && ! pidof cmand && ls /var/lib/cman/state"))?;
     let left = machines.run(1, FILES)?;
@@ -74,22 +76,26 @@ fn the_tarball_is_upgraded_and_removed() -> Result<()> {
     let remove = "rm /usr/sbin/policy-rc.d && echo exit 101 >/usr/sbin/policy-rc.d && \
         chmod +x /usr/sbin/policy-rc.d && /usr/lib/cman/uninstall";
     install_again_and_remove(&machines, again, remove)?;
+    // An installation after the removal says how to start the node again.
     expect_words(&machines.run(1, "cmand-*/install")?, &["systemctl enable --now cman"])
 }
 
 #[test]
 fn no_format_damages_another_one() -> Result<()> {
     let machines = installed_from(PACKAGE, 1)?;
+    // Tries to install the file that an environment variable names, and returns the error.
     let refusal = |variable| {
         let refused = machines.install(&[1], &from_environment(variable)?).err();
         refused.map(|error| error.to_string()).context("it was installed")
     };
 
+    // The tarball refuses to be installed over the Debian package.
     expect_words(&refusal(TARBALL)?, &["remove it first"])?;
 
     // A purge of the removed package spares the files of the tarball.
     machines.run(1, "dpkg --remove cmand && cmand-*/install && cman init alpha n1")?;
     machines.run(1, "dpkg --purge cmand && ls /var/lib/cman /run/cman && cman wait --quorum")?;
+    // Both packages refuse to be installed over the tarball.
     for package in [PACKAGE, RPM] {
         expect_words(&refusal(package)?, &["uninstall first"])?;
     }

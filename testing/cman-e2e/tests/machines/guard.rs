@@ -3,6 +3,8 @@
 //! The guard can *protect* a program that cman does not manage as a service. When its node loses
 //! quorum, the guard ends that program, and if that fails it lets the watchdog reset the machine.
 //! Here the watchdog is a plain file, and `strace` makes the guard's ioctls on it succeed.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::cluster;
 use anyhow::{Result, ensure};
@@ -58,11 +60,13 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     let log = machines.run(1, "journalctl -u cman-guard")?;
     ensure!(!log.contains("this machine is reset"), "{log}");
 
-    // At a shutdown, the guard outlasts the program.
+    // At a shutdown, the guard outlasts the program. The worker ignores SIGTERM, so it is killed
+    // beforehand.
     machines.run(1, "pkill -KILL worker; rm /root/guard-at-stop")?;
     machines.shut_down(1)?;
     let guard = std::fs::read_to_string(machines.disk(1).join("root/guard-at-stop"))?;
     ensure!(!guard.is_empty(), "the guard ended before the service");
+    // n2 runs no protected program, so there the package can be removed, which ends the guard.
     machines.run(2, "apt-get purge --yes cmand && ! pidof cman-guard").map(drop)
 }
 
@@ -80,13 +84,14 @@ fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     wait("cman node show | grep 'protected programs that run: database'")?;
     wait("pidof worker")?;
 
-    let before = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
+    let old_guard_pid = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
+    // The next boot creates the file `booted`.
     machines.run(1, "echo f /root/booted >/etc/tmpfiles.d/mark.conf")?;
     machines.run(1, "systemctl --no-block soft-reboot")?;
     // This looks for the file from outside. During the reboot systemd stops all processes for a
     // moment, and a command that `nsenter` had started would then hang for ever.
     machines
         .wait("the machine boots", TIMEOUT, || Ok(machines.path(1, "root/booted")?.exists()))?;
-    wait(&format!("pidof cman-guard && ! kill -0 {}", before.trim()))?;
+    wait(&format!("pidof cman-guard && ! kill -0 {}", old_guard_pid.trim()))?;
     wait("cman node show | grep 'protected programs that run: database'")
 }

@@ -26,7 +26,8 @@ use std::{
 const OPERATING: [&str; 7] =
     ["operations", "nodes", "configuration", "restarting", "key", "lost-majority", "backup"];
 
-/// The addresses that the services of the guides have.
+/// The addresses that the services of the guides have. The first entry is the range from .48 to
+/// .63.
 const SERVICE_ADDRESSES: [&str; 2] = ["10.77.0.48/28", "fd77::60"];
 
 /// Makes `cman` answer each question with yes, and gives it a password to read.
@@ -61,6 +62,7 @@ pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     let name = format!("docs/manual/{name}.md");
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name))?;
 
+    // A block of commands is followed by a `text` block if the page shows its output.
     let output_below = |block: &str| {
         let (_, below) = block.split_once("```\n\n```text\n")?;
         Some(below.split_once("```")?.0.to_owned())
@@ -74,8 +76,8 @@ pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     Ok(sections.into_iter().zip(shown).map(step).collect())
 }
 
-/// Whether a block lets the watchdog reset its machine, or reads the result of that test. The
-/// watchdog of a container is only a file, and cannot pass it.
+/// Whether a block tests the watchdog by letting it reset the machine, or reads the result of that
+/// test. Such blocks are skipped, because the watchdog of a container is only a file.
 pub(crate) fn tests_the_watchdog(step: &Step) -> bool {
     step.section.script.contains("cman-guard --test-")
 }
@@ -89,6 +91,7 @@ fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
 /// Removes what differs from run to run: blanks, dates, times of day, durations, and the numbers of
 /// versions, processes and tokens. Counts and addresses stay.
 fn stable_text(text: &str) -> String {
+    /// A number of this length is taken for the token of a lock, which differs at each grant.
     const TOKEN_DIGITS_MIN: usize = 10;
     let is_unit = |word: &str| matches!(word.trim_end_matches([',', '.', ':']), "ms" | "s" | "min");
 
@@ -144,8 +147,8 @@ impl Reader {
         (1..=self.members).filter(|&machine| self.unplugged != Some(machine)).collect()
     }
 
-    /// Cuts the power of the machine that runs a service. A reader is slower than a test, so this
-    /// first lets the other nodes record where the service runs.
+    /// Cuts the power of the machine that runs a service. A person would be slower than this test,
+    /// so it first lets the other nodes record where the service runs.
     pub(crate) fn unplug(&mut self, machine: usize, service: &str) -> Result<()> {
         let is_recorded =
             format!("cman log | grep 'service {service} ' | tail -n 1 | grep 'runs on n{machine}'");
@@ -215,6 +218,7 @@ impl Reader {
     fn prepare(&mut self, title: &str) -> Result<()> {
         self.members = 3;
         match title {
+            // Sections of the pages in `OPERATING`.
             "Add a node" => self.members = 4,
             "Replace a node" => {
                 self.machines.cut_power(3)?;
@@ -232,6 +236,7 @@ impl Reader {
                 self.machines.cut_power(3)?;
                 self.members = 1;
             }
+            // Sections of the tutorial.
             "3. Kill a node" => self.machines.cut_power(3)?,
             "4. Bring it back" => self.machines.boot(&[3])?,
             "7. Add fencing" => {
@@ -405,6 +410,7 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
         Ok(!machines.run(2, "cman lock list")?.contains("report"))
     })?;
     let runs = runs(machines)?;
+    // Each run has logged a line that begins with its minute.
     let minutes: BTreeSet<_> = runs.lines().filter_map(|run| run.split(' ').next()).collect();
     ensure!(minutes.len() == runs.lines().count(), "the job has run twice in a minute: {runs}");
     Ok(())

@@ -5,6 +5,9 @@
 //! *ready* command decides which nodes may have it: one whose proxy works, or the one with the
 //! primary of Redis (KP-21). If no node is ready, `lb` keeps its address (KP-22), while `cache`
 //! gives it up (KP-23).
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::handbook::{Reader, steps};
 use anyhow::{Result, ensure};
@@ -51,6 +54,7 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
         wait_for_primary(machines, new)?;
     }
 
+    // n2 loses its power while it has both `lb` and the primary of Redis.
     reader.unplug(2, "lb")?;
     for step in &power_cut {
         reader.follow(step)?;
@@ -66,6 +70,8 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     machines.run(3, "redis-cli replicaof no one")?;
     wait_for_primary(machines, 3)?;
 
+    // n1, a replica throughout, has started `lb` but never `cache`. The text of the ready command,
+    // which could contain a password, is not logged.
     let log = machines.run(1, "journalctl -t cman-services -t cmand")?;
     ensure!(log.contains("lb: starts") && !log.contains("cache: starts"), "on a replica: {log}");
     ensure!(!log.contains("redis-cli"), "the log has the command: {log}");

@@ -16,11 +16,15 @@ const TOLERANCE: Duration = Duration::from_secs(5);
 fn ride_out_interruptions(servers: usize) -> Result<()> {
     let database = running_database(servers)?;
     wait_until_healthy(&database)?;
+    // The number of changes of the membership.
     let views = "cman metrics | grep ^cman_view_changes";
     let views_before = database.machines.run_on(database.servers(), views)?;
 
+    // Ten interruptions of the network, alternately of the switch and of one port, and then three
+    // pauses.
     let of_network = [Switch, Port].into_iter().cycle().take(10);
     for (number, kind) in (1..).zip(of_network.chain([Pause; 3])) {
+        // The inner result is an error if the interruption has done harm.
         let session_survived = database.interrupt(kind, TOLERANCE)?;
         session_survived
             .with_context(|| format!("{}\ninterruption {number}: {kind:?}", database.journals()))?;
@@ -28,7 +32,8 @@ fn ride_out_interruptions(servers: usize) -> Result<()> {
 
     ensure!(database.machines.run_on(database.servers(), views)? == views_before);
 
-    // An interruption of more than half the tolerance is logged as a near miss.
+    // An interruption of more than half the tolerance is logged as a *near miss*, with its length
+    // of a little over 5 s.
     let holder = database.holder()?;
     for message in ["could not reach any other node for 5", "was paused for 5"] {
         database

@@ -3,13 +3,15 @@
 //! `cman run NAME -- COMMAND` runs a *job* while it holds a lock of the cluster. The job gets a
 //! control group of its own, so that all its processes can be ended before another node gets the
 //! lock.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::cluster;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{machines::Machines, timeout::TIMEOUT};
 
 /// A job whose child is hard to end: it ignores SIGTERM, and has a session of its own. It holds a
-/// file lock, which shows the test whether it still lives.
+/// lock on the file `/run/witness`, which shows the test whether it still lives.
 const JOB: &str = r#"cman run job -- sh -c 'trap "" TERM
     setsid flock /run/witness sh -c "touch /run/started; sleep 600" & wait'"#;
 
@@ -18,6 +20,7 @@ const GROUPS: &str = "find /sys/fs/cgroup -name 'cman-job-*' 2>/dev/null || true
 #[test]
 fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
     let machines = cluster(1)?;
+    // By default, a job sees the processes of the machine, of which systemd is the first.
     machines.run(1, "cman run job -- grep -x systemd /proc/1/comm")?;
 
     // Jobs also work in sandboxes. Each of these has a new /proc, which lacks the boot id of the
@@ -36,6 +39,7 @@ fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
         ("frozen", "process", "kill -STOP $(pidof cman-supervisor cman cmand)"),
     ] {
         start_job(&machines, unit, kill_mode).context(unit)?;
+        // `flock` gets the lock only when the job's child has ended.
         machines.run(1, &format!("{fault}; flock --timeout 10 /run/witness rm /run/started"))?;
         machines
             .wait("the group is removed", TIMEOUT, || Ok(machines.run(1, GROUPS)?.is_empty()))?;
@@ -44,9 +48,10 @@ fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
 }
 
 /// Starts the job in a unit. Checks that its control group is below that of the unit, and that
-/// `cman run` and its supervisor have locked their memory.
+/// `cman run` and its helper `cman-supervisor` have locked their memory against swapping.
 fn start_job(machines: &Machines, unit: &str, kill_mode: &str) -> Result<()> {
     let succeeds = |script| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
+    // Wait until the lock of the previous job is free.
     succeeds("cman run job --try -- true")?;
     let options = format!("--unit {unit} -p KillMode={kill_mode} -p TimeoutStopSec=1");
     machines.run(1, &format!("systemd-run {options} {JOB}"))?;

@@ -1,6 +1,9 @@
 //! Tests that unprivileged users of a node can neither block cman nor trick it into acting for them
 //! as root. Also tests that an invitation, with which a machine joins and gets the cluster key,
 //! works only once.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::{cluster, installed};
 use anyhow::{Result, ensure};
@@ -11,6 +14,7 @@ use cman_e2e::{
 };
 
 const AS_USER: &str = "setpriv --reuid nobody --regid nogroup --clear-groups";
+/// A phrase in the warning about a file that root runs or obeys.
 const WARNING: &str = "users other than root can change";
 
 /// A new cluster of one node.
@@ -32,6 +36,7 @@ fn add_fence_method(machines: &Machines) -> Result<()> {
 #[test]
 fn a_user_cannot_hold_a_lock_file() -> Result<()> {
     let machines = one_node()?;
+    // A rotation creates `rotate.lock`.
     machines.run(1, "cman key rotate")?;
     let locks =
         ["cmand", "rotate", "services", "submit"].map(|name| format!("/run/cman/{name}.lock"));
@@ -41,6 +46,7 @@ fn a_user_cannot_hold_a_lock_file() -> Result<()> {
     }
 
     // Release 0.6.0 leaves files that everybody can read, and a user may hold them at the upgrade.
+    // cman must still start, and replace them with files that only root can open.
     machines.run(1, "systemctl stop cman")?;
     for lock in &locks {
         machines
@@ -101,7 +107,8 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     )?;
     machines.repeat(1, "mountpoint /srv/app/data", TIMEOUT)?;
 
-    // The stop also has to remove a mount whose whole path the user could change.
+    // The stop also has to remove the mounts below the service's directory, even in a directory
+    // that the user owns.
     machines.run(
         1,
         "install -d -o nobody /srv/app/data/home; cd /srv/app/data/home
@@ -110,7 +117,7 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     )?;
     machines.repeat(1, "! findmnt --source /dev/shared", TIMEOUT)?;
 
-    // The user replaces the mount point with a link into /etc.
+    // The user replaces the mount point with a link into /etc. cman refuses to follow that link.
     let redirect = "rmdir /srv/app/data && ln -s /etc/target /srv/app/data";
     machines.run(1, &format!("{AS_USER} sh -c '{redirect}'"))?;
     machines.run(1, "timeout 5 cman service start db || true")?;
@@ -128,12 +135,13 @@ fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<(
     ensure!(!healthy.contains(WARNING), "{healthy}");
 
     add_fence_method(&machines)?;
+    // The user `nobody`, whose id is 65534, can now replace the program in this directory.
     run("chown nobody /opt/app")?;
     let reason = "/opt/app belongs to user 65534";
     let alert = run("cman alert set 'timeout 5 /opt/app/program'")?;
     expect_words(&alert, &[WARNING, "the alert command", reason])?;
-    let service = "--agent Dummy --check /opt/app/program";
-    let service = run(&format!("cman --yes service add web {service}"))?;
+    let options = "--agent Dummy --check /opt/app/program";
+    let service = run(&format!("cman --yes service add web {options}"))?;
     expect_words(&service, &[WARNING, "the check of web", reason])?;
 
     run("chmod 666 /etc/cluster/cluster.conf; ln -s /opt/app/program /etc/cluster/notify.d/hook")?;

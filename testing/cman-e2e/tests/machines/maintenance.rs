@@ -58,6 +58,7 @@ fn sql(machines: &Machines, statement: &str) -> Result<String> {
 fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Result<()> {
     let machines = installed(3)?;
     // A busy host pauses for a second at times, which would cost quorum outside of a maintenance.
+    // So a node may be silent for 4000 ms before it counts as dead.
     machines.configure(&Conf { cluster: "alpha".into(), ..Conf::new(3).token(4000) })?;
     machines.run_on(&machines.all(), "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
@@ -95,6 +96,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     let start_time = |reader: &Reader| sql(&reader.machines, "select pg_postmaster_start_time()");
     sql(&reader.machines, "create table kept as select 42")?;
 
+    // The network is away during an announced outage.
     let before = start_time(reader)?;
     reader.follow(begin_outage)?;
     restart_switch(&mut reader.machines, seconds_from_environment("OUTAGE", 8)?)?;
@@ -117,6 +119,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     ensure!(failed.contains("db is stopped on n1") && !failed.contains("Timed out"), "{failed}");
     reader.machines.run(1, "pg_conftool 17 main set shared_buffers 128MB")?;
     reader.machines.run(3, "! cman service restart db && cman service start db")?;
+    // The database answers queries again.
     start_time(reader)?;
 
     // A database that the administrator has stopped stays stopped, and n1 keeps its resources.
@@ -129,6 +132,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     reader.machines.run(3, "cman status | grep -z '^MAINTENANCE.*db is in maintenance on n1'")?;
     reader.follow(end_for_db)?;
 
+    // The data is intact, n1 has never lost the lock, and no node has noticed a failure.
     ensure!(sql(&reader.machines, "select * from kept")?.trim() == "42");
     ensure!(reader.machines.run(1, HOLDS)? == held, "the service has had another grant");
     watch.ensure_none(["postgres", "/var/lib/postgresql"])?;

@@ -3,6 +3,8 @@
 //!
 //! `cman-libraries enable` lets cman stand in for corosync: programs get cman's libraries, and
 //! `corosync.service` becomes a placeholder that starts and stops together with `cman.service`.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{cluster, daemon, installed};
 use anyhow::{Result, ensure};
@@ -13,10 +15,10 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, "systemctl enable --now corosync")?;
     machines.run(1, "cman-libraries enable && systemctl start corosync")?;
-    let before = daemon(&machines, 1)?;
+    let daemon_pid = daemon(&machines, 1)?;
 
     machines.run(1, "systemctl restart corosync")?;
-    ensure!(daemon(&machines, 1)? == before, "a restart of corosync.service restarted cman");
+    ensure!(daemon(&machines, 1)? == daemon_pid, "a restart of corosync.service restarted cman");
     machines.run(1, "systemctl is-active corosync cman")?;
 
     // A unit that requires corosync is not disturbed by an upgrade of corosync.
@@ -24,15 +26,16 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
         [Service]\\nExecStart=sleep infinity\\n";
     machines.run(1, &format!("printf '{unit}' >/etc/systemd/system/user.service"))?;
     machines.run(1, "systemctl daemon-reload && systemctl start user")?;
-    let user = || machines.run(1, "systemctl show --property=MainPID --value user");
-    let first = user()?;
+    let user_pid = || machines.run(1, "systemctl show --property=MainPID --value user");
+    let first_pid = user_pid()?;
     machines.run(1, "apt-get install --yes --reinstall ./corosync_*.deb")?;
-    ensure!(daemon(&machines, 1)? == before, "the upgrade of corosync restarted cman");
-    ensure!(user()? == first, "the upgrade of corosync restarted a unit that requires it");
+    ensure!(daemon(&machines, 1)? == daemon_pid, "the upgrade of corosync restarted cman");
+    ensure!(user_pid()? == first_pid, "the upgrade of corosync restarted a unit that requires it");
 
-    // It follows cman instead: it restarts with the daemon, and its start brings the daemon back.
+    // That unit follows cman instead: it restarts with the daemon, and its start brings the daemon
+    // back.
     machines.run(1, "systemctl restart cman && systemctl is-active user corosync cman")?;
-    ensure!(user()? != first, "a unit that requires corosync continues without the daemon");
+    ensure!(user_pid()? != first_pid, "a unit that requires corosync continues without the daemon");
     machines.run(1, "cman_tool leave --wait")?;
     let ended = "! systemctl is-active corosync";
     machines.wait("the unit ends after cman", TIMEOUT, || Ok(machines.run(1, ended).is_ok()))?;
@@ -69,18 +72,20 @@ fn the_daemon_starts_after_the_service_that_brings_its_configuration() -> Result
     machines.wait("both have started", TIMEOUT, || Ok(machines.run(1, active).is_ok()))
 }
 
+/// `needrestart` restarts the services that still use a replaced library. It must spare the daemon,
+/// and also `cman-witness`, on whose vote the node's quorum may depend.
 #[test]
 fn needrestart_leaves_the_node_in_the_cluster() -> Result<()> {
     let machines = cluster(1)?;
     let witness = || machines.run(1, "systemctl show --property=MainPID cman-witness");
     let witness_before = witness()?;
-    let before = daemon(&machines, 1)?;
+    let daemon_pid = daemon(&machines, 1)?;
 
     // An update replaces libraries that the daemon uses.
     machines.run(1, "cd /lib/x86_64-linux-gnu && cp -a libc.so.6 new && mv new libc.so.6")?;
     let printed = machines.run(1, "needrestart -r a -v 2>&1 || true")?;
 
-    ensure!(daemon(&machines, 1)? == before, "needrestart restarted cman: {printed}");
+    ensure!(daemon(&machines, 1)? == daemon_pid, "needrestart restarted cman: {printed}");
     ensure!(witness()? == witness_before, "needrestart restarted cman-witness: {printed}");
     ensure!(printed.contains("cman.service"), "needrestart did not look at cman: {printed}");
     Ok(())

@@ -7,6 +7,9 @@
 //!
 //! Containers share one clock, so here the clock jumps after the pause. `cargo xtask vm --pause`
 //! tests a clock that stands still.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::cluster;
 use anyhow::Result;
@@ -35,7 +38,8 @@ RestartSec=1
 END
 systemctl daemon-reload";
 
-/// Besides the service, n1 runs a protected program that cman does not manage.
+/// Besides the service, n1 runs `writer`. cman does not manage that program, but *protects* it: it
+/// must not run without quorum.
 const SET_UP: &str = r#"
 cman --yes fence watchdog writer
 cman service add db --mount /dev/shared:/srv/db --unit db --nodes n1,n2
@@ -52,7 +56,8 @@ const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
 const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
     ! journalctl -b -n 30 -t systemd -t cman-services >&2";
 
-/// `script` gives the command a terminal, at which it has to ask first.
+/// Answers the question of `cman service restart` with no. It asks only at a terminal, which
+/// `script` provides.
 const DECLINE_RESTART: &str = "echo n | script -qc 'cman service restart db' /dev/null";
 
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
@@ -65,11 +70,13 @@ fn wait_for_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()
 fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Result<()> {
     let machines = cluster(3)?;
     let disk = SharedDisk::attach(&machines)?;
-    // Otherwise n2 would see that the paused n1 has the disk mounted, which a real machine cannot.
+    // n2 gets a device of its own for the disk. Otherwise it would see that the paused n1 has the
+    // disk mounted, which a real machine cannot.
     let _device = disk.separate(&machines, 2)?;
     machines.run_on(&machines.all(), &format!("{FAKE_WATCHDOG}\n{INSTALL_PROGRAMS}"))?;
     machines.run(1, SET_UP)?;
 
+    // n1 is paused until n2 has started the service. It is resumed even if that wait fails.
     machines.set_paused(1, true)?;
     let takeover = machines.repeat(2, "pidof database", TIMEOUT);
     machines.set_paused(1, false)?;
@@ -99,7 +106,8 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
         Ok(alerts.iter().any(|alert| alert.contains(ALARM)))
     })?;
 
-    // The old node has stored the alarm too, and must not bring it back.
+    // The operator clears both alarms. n1 has stored them too, and must not bring them back when it
+    // boots.
     machines.run(3, "cman service clear db; cman service clear writer")?;
     let refusal = machines.run(3, "! cman service clear db 2>&1")?;
     expect_words(&refusal, &["no alarm about an overlap of db"])?;

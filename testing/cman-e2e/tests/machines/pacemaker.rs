@@ -69,10 +69,12 @@ fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
 /// operation because of that, and the membership must not change.
 fn expect_announced_outage_has_no_effect(machines: &mut Machines) -> Result<()> {
     let outage = seconds_from_environment("OUTAGE", 10)?;
+    // Each operation of Pacemaker has a call id, and cman counts the changes of the membership.
     let history = "crm_resource --wait && cibadmin --query --scope status | \
                    grep -o 'call-id=[^ ]*' && cman metrics | grep ^cman_view_changes";
     let before = machines.run_on(&WORKERS, history)?;
 
+    // The command also mentions Pacemaker's own maintenance mode.
     let begin = format!("cman maintenance begin --outage {} 2>&1", outage.as_secs());
     expect_words(&machines.run(1, &begin)?, &["maintenance-mode=true"])?;
     restart_switch(machines, outage)?;
@@ -97,6 +99,7 @@ fn the_address_moves_after_fencing() -> Result<()> {
     wait_for_members(&machines, 4)?;
 
     let sections = guide("pacemaker.md")?;
+    // The last block of the guide shows the state after a failure.
     let (after_failure, setup) = sections.split_last().context("the guide is empty")?;
     for section in setup {
         follow(&machines, section)?;

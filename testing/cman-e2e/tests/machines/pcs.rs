@@ -1,5 +1,7 @@
 //! Tests that the unmodified `pcs`, Pacemaker's configuration tool, can create and change a cluster
 //! in which cman stands in for corosync.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{installed, wait_for_members};
 use anyhow::{Result, ensure};
@@ -25,9 +27,9 @@ fn pcs_manages_the_cluster() -> Result<()> {
     machines.run(1, "pcs cluster setup lab n1 n2 && pcs cluster start --all")?;
     wait_for_members(&machines, 2)?;
 
-    // The resources of Pacemaker would outlive its crash. So cman's guard, which fences a node that
-    // runs protected programs without quorum, counts Pacemaker as running until it has stopped in
-    // order.
+    // The resources of Pacemaker would outlive its crash. cman's guard resets a node that runs
+    // Pacemaker without quorum. So the guard must count Pacemaker as running, in a file, until it
+    // has stopped in order.
     let is_protected = "test -e /run/cman-guard/programs/pacemaker";
     let crash = "kill -s KILL $(systemctl show --property=MainPID --value pacemaker) && sleep 0.5";
     machines.run(2, is_protected)?;
@@ -38,6 +40,7 @@ fn pcs_manages_the_cluster() -> Result<()> {
     machines.run(1, "! systemctl is-enabled cman && pcs cluster enable")?;
     machines.run(1, "systemctl is-enabled corosync cman")?;
 
+    // A setting of corosync that has no meaning in cman is refused with an explanation.
     let refused = machines.run(1, "pcs cluster config update totem consensus=9000 2>&1 || true")?;
     ensure!(refused.contains("totem.consensus is not needed"), "{refused}");
 

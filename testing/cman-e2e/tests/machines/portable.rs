@@ -19,7 +19,9 @@ const EMULATED: &str =
 #[test]
 fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     let machines = installed(3)?;
+    // The emulator is slow, so a node may be silent for 5000 ms before it counts as dead.
     machines.configure(&Conf::new(3).token(5000))?;
+    // n3 gets the build for aarch64, and the emulator.
     machines.copy(3, &from_environment(ARM_TARBALL)?, "root")?;
     let from = from_environment(ARM_EMULATOR)?;
     let to = machines.path(3, "root/qemu")?;

@@ -13,12 +13,14 @@ use cman_e2e::machines::{
     watchdog::FAKE_WATCHDOG,
 };
 
+/// Succeeds if PostgreSQL has ever listened on the address of the service on this machine.
 const HAS_SERVED: &str = "grep 'listening on IPv4 address .10.77.0.50' /var/log/postgresql/*.log";
 
 const PAIR: [usize; 2] = [1, 2];
 
 /// Sections that are skipped, because containers have neither a kernel of their own nor a
-/// hypervisor. `cargo xtask vm --pause` runs them, and the test of the watchdog.
+/// hypervisor. `cargo xtask vm --pause` runs them, and also the guide's test of the watchdog, which
+/// is skipped here too.
 const NEED_A_VIRTUAL_MACHINE: [&str; 3] =
     ["2. Load the watchdog driver", "3. Partition the disk", "5. Fence through the hypervisor"];
 
@@ -26,6 +28,7 @@ const NEED_A_VIRTUAL_MACHINE: [&str; 3] =
 fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result<()> {
     let mut reader = Reader::with_bare_machines(PAIR.len())?;
     let _data = SharedDisk::attach(&reader.machines)?;
+    // The guide needs a second shared disk for the *witness*, which gives the pair a third vote.
     let mut witness = DiskPath::default();
     for machine in PAIR {
         witness.attach_witness(&reader.machines, machine)?;
@@ -65,7 +68,8 @@ fn move_and_fail(database: &Database) -> Result<()> {
     database.start_cman(&from_environment(PACKAGE)?)?;
     database.begin_writing()?;
 
-    // `cman service test` moves the database to each node, and back.
+    // `cman service test` moves the database to each node, and back. `outage` runs an action, and
+    // waits until the client can write again.
     let first = database.holder()?;
     database.outage(|| database.follow("Test each node"))?;
     database.machines.run_on(&SERVERS, HAS_SERVED)?;

@@ -1,5 +1,7 @@
 //! Tests which files remain when the package is removed, and which units are enabled on a machine
 //! that is made from an image with the package.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{daemon, installed};
 use anyhow::{Result, ensure};
@@ -27,9 +29,11 @@ fn a_purge_leaves_the_configuration_and_the_key() -> Result<()> {
     machines.run(1, "apt-get remove --yes cmand")?;
     machines.run(1, "! ls /usr/sbin/cmand && ls /etc/cluster/cman.key && ! pidof cmand")?;
     machines.run(1, &format!("apt-get install --yes {package}"))?;
-    ensure!(daemon(&machines, 1)? != "0", "it does not start after it was installed again");
+    let daemon_pid = daemon(&machines, 1)?;
+    ensure!(daemon_pid != "0", "it does not start after it was installed again");
 
-    // A purge also removes a temporary copy of the key.
+    // A purge leaves only the configuration and the key. It even removes a temporary copy of the
+    // key.
     machines.run(1, "touch /etc/cluster/.cman.key.1.new")?;
     machines.run(1, "apt-get purge --yes cmand")?;
     let after = machines.run(1, FILES)?;

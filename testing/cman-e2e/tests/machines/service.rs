@@ -1,5 +1,7 @@
 //! Tests `cman.service`, the systemd unit of the daemon: its start, restart and stop, and what the
 //! daemon can do inside that unit.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{cluster, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
@@ -27,12 +29,13 @@ fn systemd_runs_the_daemon() -> Result<()> {
     // It restarts at once after a crash, even more often than systemd's default limit of five
     // starts in ten seconds.
     for _ in 0..6 {
-        let before = daemon(&machines, 1)?;
-        machines.run(1, &format!("kill -9 {before}"))?;
-        let restarted = format!("! kill -0 {before} && systemctl is-active cman");
+        let pid = daemon(&machines, 1)?;
+        machines.run(1, &format!("kill -9 {pid}"))?;
+        let restarted = format!("! kill -0 {pid} && systemctl is-active cman");
         machines
             .wait("the daemon restarts", TIMEOUT, || Ok(machines.run(1, &restarted).is_ok()))?;
     }
+    // The time from the last crash to the start of the next process.
     let pause = "show() { systemctl show --property=$1TimestampMonotonic --value cman; }; \
         echo $(($(show ExecMainStart) - $(show ActiveExit)))";
     let microseconds: u64 = machines.run(1, pause)?.trim().parse()?;
@@ -44,9 +47,11 @@ fn systemd_runs_the_daemon() -> Result<()> {
     machines.run(1, &until_state("inactive"))?;
     machines.run(1, "sleep 1; ! systemctl is-active cman")?;
 
+    // A stop removes the socket, and does not count as a failure.
     machines.run(1, "systemctl start cman && systemctl restart cman && systemctl stop cman")?;
     machines.run(1, "! ls /run/cman/cman.sock && test $(systemctl is-failed cman) = inactive")?;
-    // The unit logs no noise, such as the usage text of a `kill` that was given no process.
+    // The unit logs no noise, such as the usage text of a `kill` that was given no process, or a
+    // warning that `CMAND_OPTIONS` is not set.
     machines.run(1, "! journalctl --boot --unit cman | grep -i usage")?;
     machines.run(1, "! journalctl --boot --unit cman | grep CMAND_OPTIONS")?;
     Ok(())
@@ -54,7 +59,8 @@ fn systemd_runs_the_daemon() -> Result<()> {
 
 /// Checks that the kernel parameter `nocluster` keeps all units from starting, and that `cman
 /// start` explains that. A container has the kernel of its host, so a variable stands in for the
-/// command line.
+/// command line: `holds PARAMETER UNIT` succeeds if the unit would start with that parameter. At
+/// the end, a drop-in inverts the condition, so that systemd really skips the unit.
 const NOCLUSTER: &str = r#"
 holds() { SYSTEMD_PROC_CMDLINE=$1 systemd-analyze condition --unit="$2.service"; }
 for libraries in disable enable; do
@@ -79,7 +85,7 @@ fn nocluster_keeps_a_machine_out_of_the_cluster() -> Result<()> {
 
 #[test]
 fn new_keys_and_configurations_reach_the_files_of_all_nodes() -> Result<()> {
-    // A cluster of corosync that `ccs_tool convert` has taken over keeps its key file.
+    // The key is in corosync's file, as in a cluster that was converted from corosync.
     let machines = installed(2)?;
     let key = "/etc/corosync/authkey";
     machines.configure(&Conf { cman: format!("keyfile=\"{key}\""), ..Conf::new(2) })?;
@@ -125,6 +131,7 @@ fn a_failed_start_is_repeated_until_its_reason_is_solved() -> Result<()> {
     })?;
     ensure!(first.elapsed() > Duration::from_secs(5), "there is no pause between the starts");
 
+    // Once the name resolves properly, the next attempt succeeds without a command.
     machines.run(1, "printf '127.0.0.1 localhost\\n10.77.0.1 n1\\n' >/etc/hosts")?;
     machines.run(1, &until_state("active"))?;
     wait_for_members(&machines, 1)

@@ -1,6 +1,8 @@
 //! Tests that the commands which set up or join a cluster start the daemon through its systemd
 //! unit, and not beside it. `daemon` returns the pid of the unit's process, or "0" if there is
 //! none.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails.
 
 use crate::{daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};

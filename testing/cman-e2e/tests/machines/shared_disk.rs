@@ -36,8 +36,8 @@ systemctl daemon-reload";
 /// Succeeds if the service runs here, and prints its pid.
 const PROCESS: &str = "systemctl is-active database && systemctl show --property=MainPID database";
 
-/// Lets the disk hang for `STALL` seconds. That must raise an alarm, but neither restart the
-/// service on `holder` nor cost one of `nodes` its quorum.
+/// Lets the disk hang for 10 s, or for the seconds in the environment variable `STALL`. That must
+/// raise an alarm, but neither restart the service on `holder` nor cost one of `nodes` its quorum.
 fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -> Result<()> {
     let seconds = std::env::var("STALL").map_or(Ok(10), |seconds| seconds.parse())?;
     let state =
@@ -54,8 +54,8 @@ fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -
     Ok(())
 }
 
-/// Covers the witness on a disk (DW-01), and a lone node that keeps its vote while the store is
-/// unreachable (W-11). `STALL=60` lets the disk hang for a minute.
+/// Covers the witness on a disk (DW-01), and a lone node that keeps the witness's vote while that
+/// disk is unreachable (W-11). `STALL=60` lets the disk hang for a minute.
 #[test]
 fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     let machines = installed(PAIR.len())?;
@@ -65,7 +65,8 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     }
     machines.run_on(&PAIR, &format!("{DATABASE}\n{FAKE_WATCHDOG}"))?;
 
-    // Only sections 4 and 6 of the guide are needed to set up the cluster.
+    // Only two sections of the guide are needed: 4 creates the cluster and its witness, and 6 sets
+    // up watchdog fencing. The fake watchdog could not pass the guide's test of it.
     let mut reader = Reader::new(machines, PAIR.len());
     let mut steps = steps("shared-disk")?;
     steps.retain(|step| step.section.title.starts_with(['4', '6']) && !tests_the_watchdog(step));
@@ -76,7 +77,7 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     let machines = &reader.machines;
     let report = || machines.diagnose(2, "cman status; journalctl -b -n 60");
     let outcome = hang_and_fail(machines, &disk);
-    // A machine cannot end while its disk hangs.
+    // A container cannot end while its disk hangs, so the disk is released before the machines.
     drop(disk);
     outcome.with_context(report)
 }
@@ -86,7 +87,9 @@ fn hang_and_fail(machines: &Machines, disk: &DiskPath) -> Result<()> {
     machines.repeat(1, "cman service move db n1", TIMEOUT)?;
     stall(disk, machines, &PAIR, 1)?;
 
-    // n1 dies, so n2 depends on the vote of the witness. A hang still does no harm.
+    // n1 dies, so n2 depends on the vote of the witness. Once the log names only n2, it keeps that
+    // vote "without the store", which is the status's word for the disk. So a hang still does no
+    // harm.
     machines.repeat(2, "cman check", TIMEOUT)?;
     machines.cut_power(1)?;
     machines.repeat(2, PROCESS, TIMEOUT)?;

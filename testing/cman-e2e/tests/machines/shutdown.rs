@@ -14,8 +14,8 @@ use cman_e2e::{
 };
 use std::thread;
 
-/// Stands for the last checkpoint of a large database. It outlasts the timeout of the watchdog, and
-/// the time for which cman.service waits for an ordinary departure.
+/// Makes the stop take 20 s, like the last checkpoint of a large database. That outlasts the
+/// timeout of the watchdog, and the time for which cman.service waits for an ordinary departure.
 const SLOW_STOP: &str = r"mkdir -p /etc/systemd/system/postgresql@.service.d
     printf '%s\n' '[Service]' ExecStop= 'ExecStop=sleep 20' \
         'ExecStop=pg_ctlcluster --skip-systemctl-redirect -m fast %i stop' \
@@ -56,6 +56,7 @@ fn a_slow_database_stops_cleanly_whichever_machine_shuts_down_first() -> Result<
         database.add_watchdogs()?;
         database.begin_writing()?;
         database.machines.run_on(&SERVERS, SLOW_STOP)?;
+        // All machines at once, and then one at a time, with the database's node n1 last.
         shut_down_and_boot(&database, &[&SERVERS])?;
         shut_down_and_boot(&database, &[&[2], &[3], &[1]])
     };

@@ -85,9 +85,11 @@ fn mask_classic_line(line: &str) -> String {
     if line.starts_with("Cluster Generation: ") || line.starts_with("Active subsystems: ") {
         return line.trim_end_matches(char::is_numeric).to_owned();
     }
-    // A row of `cman_tool nodes` has the incarnation and the time of joining between the state,
-    // which is one letter, and the name.
-    if let Some((id_and_state, rest)) = line.split_at_checked(10)
+    // A row of `cman_tool nodes` has the id, a state of one letter, a number that identifies the
+    // start of the daemon, the time of joining, and the name. The digits between the state and the
+    // name are masked.
+    let id_and_state_width = 10;
+    if let Some((id_and_state, rest)) = line.split_at_checked(id_and_state_width)
         && id_and_state.split_whitespace().nth(1).is_some_and(|state| state.len() == 1)
         && let Some((numbers, name)) = rest.rsplit_once("  ")
     {
@@ -96,7 +98,9 @@ fn mask_classic_line(line: &str) -> String {
     line.to_owned()
 }
 
-/// Adds `value`, which is the content of `field`, and everything in it.
+/// Adds `value` and everything in it. `path` becomes the name of its fact, such as
+/// `.nodes[0].state`. `field` is the last part of that, and is empty for the root and for the items
+/// of an array.
 fn add_json(facts: &mut Facts, path: &str, field: &str, value: &Value) {
     let fact = match value {
         _ if is_listed(MEASURED_FIELDS, field) => PRESENT.to_owned(),
@@ -165,12 +169,13 @@ fn add_tables(facts: &mut Facts, output: &str) {
         let Some(header) = lines.find(|line| is_header(line)) else { continue };
         let starts = column_starts(header);
         let headings = cells(header, &starts);
+        // A table is named after its first heading, and a row after its first cell.
         let table = headings[0];
 
         for (heading, number) in headings.iter().zip(1..) {
             facts.insert(format!("{table} column {number}"), (*heading).to_owned());
         }
-        // A sentence below the table has no cell that begins at the second column.
+        // Skip sentences below the table. Unlike rows, they have no cell at the second column.
         for row in lines.filter(|line| column_starts(line).contains(&starts[1])) {
             let cells = cells(row, &starts);
             for (heading, cell) in headings.iter().zip(&cells) {
@@ -216,7 +221,8 @@ fn stable_part<'a>(heading: &str, cell: &'a str) -> Option<&'a str> {
 mod tests {
     use super::*;
 
-    /// Each case replaces a piece of `old`, and names the facts that must be reported as changed.
+    /// Each case has a piece of `old`, its replacement, and the facts that must then be reported as
+    /// changed. An empty list means that the change is allowed.
     fn check(format: Format, old: &str, cases: &[(&str, &str, &[&str])]) {
         let old_facts = format.facts(old).unwrap();
         for (from, to, expected) in cases {

@@ -4,6 +4,9 @@
 //! The *witness* is a log on shared storage that gives a pair its third vote. The *guard*
 //! (`cman-guard`) fences its own node by letting the watchdog reset it. The other node may rely on
 //! that, because the guard has *promised* it in advance.
+//!
+//! `run(1, ...)` runs a shell script on the machine n1, and fails if the script fails. `repeat`
+//! tries a script until it succeeds.
 
 use crate::{installed_with_shared_directory, wait_for_members};
 use anyhow::{Context, Result};
@@ -19,6 +22,9 @@ const PREPARE: &str = r"echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
 systemctl daemon-reload; systemctl enable --now cman";
 
+/// Sets up the witness, the guard and the service. It also checks that a lost node gets the default
+/// of 180 s after a join, and that `cman status` recommends feature level 3 only until the cluster
+/// has it.
 const SET_UP: &str = r#"set -ex
 cman witness add file:///mnt/shared/pair
 cman --yes fence watchdog pacemakerd
@@ -55,15 +61,16 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     // A user in the group `cman` may read the status of the witness.
     machines.run(1, "setpriv --reuid=65534 --regid=cman --clear-groups cman witness status")?;
 
-    // A node starts the service only when the other one has stored on its disk who runs it. So
-    // after these moves, n2 will remember that n1 has to be fenced.
+    // A node starts the service only after the other node has recorded that start on its disk. So
+    // after these moves, n2 remembers even across a boot that n1 has to be fenced.
     for node in [2, 1] {
         machines.repeat(1, &format!("cman service move db n{node}"), TIMEOUT)?;
         wait_until_running_on(&machines, node)?;
     }
 
-    // Both machines lose power, and only n2 returns. n1 dies a moment later than n2, so its witness
-    // program is frozen first. Otherwise it could claim the vote for n1 alone.
+    // Both machines lose power, and only n2 returns. The test can only cut them one after the
+    // other, so it first freezes `cman-witness` on n1. Otherwise that program could claim the vote
+    // for n1 alone in between.
     machines.run(1, "systemctl kill --signal=STOP cman-witness")?;
     machines.cut_power(2)?;
     machines.cut_power(1)?;
@@ -77,6 +84,7 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     machines.shut_down(2)?;
     machines.boot(&[2])?;
     wait_until_running_on(&machines, 2)?;
+    // So n2 has no need for a confirmation that n1 is off.
     machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service is waiting'")?;
 
     // The daemon notices when its state directory is used on a machine with another id.

@@ -2,8 +2,9 @@
 //! sees it (FR-09, FR-11, FR-19).
 //!
 //! Each node has a fence device, and a watchdog as the fallback. If the device fails, the others
-//! assume after a fixed time that the watchdog has reset the lost node. That time runs while the
-//! fence agent is still trying, but the service must not start before the agent has finished.
+//! assume after a fixed time that the watchdog has reset the lost node. That time already runs
+//! while the fence agent, the program that drives the device, is still trying, but the service must
+//! not start before the agent has finished.
 
 use crate::{running_database, wait_until_healthy};
 use anyhow::{Result, ensure};
@@ -36,7 +37,8 @@ fn the_watchdog_has_its_time_while_the_agent_runs_but_does_not_overtake_it() -> 
     database.add_watchdogs()?;
     let watch = OverlapWatch::start(&database.machines, &SERVERS);
 
-    // The agent fails after a time that is longer, or shorter, than the wait for the watchdog.
+    // The agent fails after a time that is longer, or shorter, than the wait for the watchdog. The
+    // outage must last for the longer of the two, but less than their sum plus the detection.
     for agent_time in [20, 6].map(Duration::from_secs) {
         let outage = cut_power_of_holder(&database, FenceDevice::Dead(agent_time))?;
         ensure!(outage >= agent_time.max(WATCHDOG_WAIT), "the database has started too early");
@@ -68,5 +70,6 @@ fn a_restart_of_the_survivor_does_not_hit_a_partner_that_was_stopped() -> Result
             database.outage(|| database.machines.run(1, "systemctl restart cman").map(drop))?;
         println!("restart: {outage:.1?}");
     }
+    // The fake fence device would have created this file.
     database.machines.run(1, "! cat /mnt/shared/fence-attempts").map(drop)
 }

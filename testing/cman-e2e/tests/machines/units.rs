@@ -44,7 +44,8 @@ printf '[Unit]\nPartOf=db.service\n[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/m
     >'srv-my\x2ddata.mount'
 systemctl daemon-reload"#;
 
-/// A node gets no lock in its first seconds (LK-04), so the next restart waits for one.
+/// Restarts cman, and waits until the node could take over again. It gets no lock in its first
+/// seconds (LK-04), so this runs an empty job, which needs one.
 const RESTART: &str = "systemctl restart cman && cman run ready -- true";
 
 const RUNS: &str = "pidof database && mountpoint /srv/my-data";
@@ -95,11 +96,11 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     machines.run(1, add)?;
     machines.run(CLIENT, START_CLIENT)?;
 
-    // After each event, this waits until the client is served by the expected node, and notes that
-    // node for the comparison at the end.
+    // After each event, this waits until the client is served by `holder`, with these standbys, and
+    // notes that node for the comparison at the end.
     let mut expected = Vec::new();
-    let mut served_by = |machines: &Machines, after, holder, standbys: &[usize]| {
-        expected.push((after, format!("n{holder}")));
+    let mut served_by = |machines: &Machines, event, holder, standbys: &[usize]| {
+        expected.push((event, format!("n{holder}")));
         wait_for_roles(machines, holder, standbys)?;
         wait(machines, CLIENT, &format!("tail -n 1 answers | grep n{holder}"))
     };
@@ -129,6 +130,7 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     machines.run(3, "cman node resume n1")?;
     wait_for_roles(&machines, 2, &[1, 3])?;
 
+    // cman restarts on a standby, which moves nothing, and then twice on the node with the service.
     machines.run(3, RESTART)?;
     wait_for_roles(&machines, 2, &[1, 3])?;
     for (restarted, next) in [(2, 1), (1, 2)] {
@@ -140,6 +142,7 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     wait(&machines, 3, "cman service list | grep 'n2 must be fenced first'")?;
     served_by(&machines, "a power cut", 1, &[3])?;
 
+    // The client has seen exactly the expected moves, and nginx never ran twice.
     let servers = answers(&machines)?;
     let names = servers.iter().map(|(name, _)| name);
     ensure!(names.eq(expected.iter().map(|(_, name)| name)), "{servers:?}, expected {expected:?}");
@@ -169,7 +172,8 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     ensure!(machines.run(1, "test ! -e /srv/my-data/old && pidof database")? != first);
     expect_words(&machines.run(3, "cman service show db")?, &["db.service", "hush"])?;
 
-    // The password in the check appears neither in a report nor to an ordinary user.
+    // `hush`, the password in the check, appears neither in a report nor to an ordinary user. The
+    // report does have the logs of cman's other programs.
     machines
         .run(1, "cman report --output r.tar.gz && tar xzOf r.tar.gz >all && ! grep hush all")?;
     machines.run(1, "grep -aq 'Started cman-guard' all && grep -aq 'fenced automatically' all")?;
@@ -212,8 +216,8 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
         .run(1, "systemctl restart db.target && sleep 1 && cman service list | grep '  n1  '")?;
     ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
 
-    // The keeper crashes, and the next keeper stops the unit. Either node may get the lock next,
-    // depending on how quick that is.
+    // The keeper crashes. systemd starts a new one, which stops the unit. Either node may get the
+    // lock next, depending on how quick that is.
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
     let has_newer_token = |node| token(&machines, node).is_ok_and(|token| token > first);
     machines.wait("the service starts again", TIMEOUT, || {
@@ -234,6 +238,7 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     wait(&machines, 3, "cman status | grep 'log on n1: last words'")?;
     wait_for_roles(&machines, 2, &[1])?;
 
+    // n2 is cut off from the network.
     machines.lab_mut().partition(&[&[2], &[1, 3]])?;
     wait(&machines, 1, RUNS)?;
     machines.run(2, "! pidof database && rm stubborn")?;
@@ -259,6 +264,7 @@ fn the_kill_of_a_former_holding_does_not_hit_the_next_start() -> Result<()> {
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
     wait(&machines, 1, "pidof database >second && ! cmp first second")?;
     wait_for_roles(&machines, 1, &[])?;
+    // The second process outlives the time at which the first one was to be killed.
     machines.run(1, "sleep 3; pidof database | cmp second").map(drop)
 }
 

@@ -55,9 +55,9 @@ fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
 
     for upgraded in [3, 2, 1] {
         without_loss_of_quorum(&mut machines, upgraded, |machines| {
-            let before = daemon(machines, upgraded)?;
+            let pid = daemon(machines, upgraded)?;
             machines.run(upgraded, "apt-get install --yes ./cmand_*.deb")?;
-            ensure!(daemon(machines, upgraded)? == before, "the installation restarted the daemon");
+            ensure!(daemon(machines, upgraded)? == pid, "the installation restarted the daemon");
             machines.run(upgraded, "systemctl restart cman").map(drop)
         })?;
     }
@@ -75,6 +75,7 @@ fn from_a_release_node_by_node_and_one_step_back() -> Result<()> {
     let mut machines = cluster_of_release(&old)?;
     let before = StateBeforeUpgrade::record(&machines)?;
     let clients = GroupClients::start(&machines)?;
+    // Installs a package on one machine, and restarts its daemon.
     let replace = |machines: &mut Machines, machine, package: &Path| {
         without_loss_of_quorum(machines, machine, |machines| {
             machines.install(&[machine], package)?;
@@ -144,6 +145,7 @@ fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
     }
     machines.run(1, "test ! -e ran && ! ping -c 1 -W 1 10.77.0.50")?;
 
+    // With the last node upgraded, the service and the job work.
     upgrade(3)?;
     machines
         .run(1, &format!("{} && rm ran && ping -c 1 10.77.0.50", commands.join(" && ")))
@@ -180,6 +182,7 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     machines.install(&[3], &new)?;
     // The restart itself fails if the daemon is refused before it has reported its start.
     machines.run(3, "systemctl restart cman || true")?;
+    // This variable has the numbers of the two protocol versions.
     let versions = std::env::var(STOP_WIRE_VERSIONS)?;
     let log = "journalctl --output=cat --unit=cman";
     let is_advice = |line: &str| {
@@ -197,6 +200,7 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     machines.install(&[1, 2], &new)?;
     machines.run_on(&all, "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
+    // The daemon would have renamed a state file that it cannot read.
     machines.run_on(&all, "! ls /var/lib/cman/*.unreadable")?;
     before.check_after_upgrade(&machines)
 }
@@ -263,7 +267,8 @@ impl GroupClients {
     fn check(self, machines: &Machines) -> Result<()> {
         self.wait_for_messages(machines)?;
         for member in &self.0 {
-            member.send(false);
+            let keeps_sending = false;
+            member.send(keeps_sending);
         }
         machines.wait("all messages have arrived", TIMEOUT, || {
             let before = self.seen();
@@ -274,7 +279,8 @@ impl GroupClients {
         for member in &self.0 {
             member.end();
         }
-        // The connections last until all have ended, so that none receives a departure.
+        // The connections are closed only after all clients have stopped recording. Otherwise some
+        // would record that another one has left the group.
         let ended = self.0.into_iter().map(Member::finish).collect::<Result<Vec<_>>>()?;
         let sessions: Vec<_> = ended.into_iter().flat_map(|(sessions, _)| sessions).collect();
         let checked = check(&sessions)?;
@@ -287,7 +293,7 @@ impl GroupClients {
 struct StateBeforeUpgrade {
     /// The output of [`KEPT`] on each machine.
     kept: Vec<String>,
-    /// The number of the membership, which must only grow.
+    /// The number of the current list of members. It must only grow, even across an upgrade.
     generation: u64,
 }
 

@@ -33,20 +33,23 @@ struct User {
 }
 
 const ROOT: User = User { uid: 0, gid: 0 };
-/// A user whose group owns `status.sock`.
+/// A user whose group owns `status.sock`, which is for reading the status.
 const MONITOR: User = User { uid: 61_001, gid: 61_001 };
-/// A user whose group owns `cman.sock`.
+/// A user whose group owns `cman.sock`, the public socket for programs that use the cluster.
 const CLIENT: User = User { uid: 61_002, gid: 61_002 };
 /// A user whom the key map admits to `users.sock`.
 const ADMITTED: User = User { uid: 61_003, gid: 61_003 };
+/// A user whose group is that of root, which also admits to `users.sock`.
 const IN_GROUP_ROOT: User = User { uid: 61_004, gid: 0 };
 /// A user who has been granted nothing.
 const STRANGER: User = User { uid: 61_005, gid: 61_005 };
 
 /// A cluster of one node, on which the users above have their rights.
 fn lone_node() -> Result<Cluster> {
-    let conf = Conf::new(1).token(500);
+    let token_timeout_ms = 500;
+    let conf = Conf::new(1).token(token_timeout_ms);
     let mut cluster = binaries::cluster(&conf)?;
+    // Locks need feature level 2.
     let with_locks = conf.to_xml().replace("<cluster ", "<cluster feature_level=\"2\" ");
     cluster.node(1)?.configure_text(&with_locks)?;
     start(&mut cluster)?;

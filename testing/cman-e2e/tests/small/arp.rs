@@ -30,12 +30,13 @@ pub(crate) fn rate(lab: &Lab, node: usize, hook: &str) -> Result<f64> {
 
 /// In a cluster that is configured to tolerate network outages, the daemon restarts address
 /// resolution for silent members, to notice their return sooner. It must not flood the switch
-///
+/// . Node 1 is the coordinator, the node that proposed the current list of members.
 #[test]
 fn a_coordinator_asks_for_its_silent_members_at_a_limited_rate() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+    // This runs `cman config tolerate 20s` on node 1.
     done(&cluster, 1, "config tolerate 20s")?;
     // The nodes switch to the longer timeouts with the next heartbeats.
     sleep(Duration::from_secs(2));

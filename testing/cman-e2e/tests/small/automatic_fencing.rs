@@ -25,6 +25,13 @@ use tempfile::TempDir;
 /// The attributes of `<cman>` that let one of two nodes have quorum alone.
 pub(crate) const PAIR: &str = "two_node=\"1\" expected_votes=\"1\"";
 
+/// No attributes of `<cman>`, so quorum needs a majority.
+const MAJORITY: &str = "";
+
+/// How many seconds the switch takes. The slow one leaves a test the time to interfere.
+const FAST_SWITCH_S: f32 = 0.1;
+const SLOW_SWITCH_S: f32 = 3.0;
+
 /// A cluster, and the processes that fence its lost nodes.
 pub(crate) struct Fenced {
     pub(crate) cluster: Cluster,
@@ -54,6 +61,8 @@ impl PowerSwitch {
     fn new(seconds: f32) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let at = directory.path().display();
+        // `-o metadata` asks for the description of the agent. All other calls pass the action and
+        // the node on standard input. For `status`, the exit status 2 means "off".
         let script = format!(
             "#!/bin/sh\n\
              if test \"$1\" = -o; then\n\
@@ -93,6 +102,8 @@ impl PowerSwitch {
 }
 
 impl Fenced {
+    /// Like [`Self::start_changed`], for a cluster in which a silent node counts as dead after 500
+    /// ms.
     fn start(nodes: usize, cman: &str, seconds: f32) -> Result<Self> {
         Self::start_changed(Conf::new(nodes).token(500), cman, seconds, |text| text)
     }
@@ -207,7 +218,7 @@ impl Drop for Fenced {
 /// Only one survivor fences a lost node. If it dies meanwhile, another one takes over (FR-07).
 #[test]
 fn each_lost_node_is_fenced_once() -> Result<()> {
-    let mut fenced = Fenced::start(5, "", 3.0)?;
+    let mut fenced = Fenced::start(5, MAJORITY, SLOW_SWITCH_S)?;
     fenced.power_off(5)?;
     let begun = |fenced: &Fenced| Ok(fenced.switch.lines("begun").len() == 1);
     fenced.cluster.wait_until("a fencing begins", TIMEOUT, |_| begun(&fenced))?;
@@ -241,7 +252,8 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
 fn a_fencing_that_takes_its_course_has_a_countdown_and_no_dangerous_advice() -> Result<()> {
     let delayed =
         |text: String| text.replace("clean_start=", "post_fail_delay=\"600\" clean_start=");
-    let mut fenced = Fenced::start_changed(Conf::new(3).token(500), "", 0.1, delayed)?;
+    let mut fenced =
+        Fenced::start_changed(Conf::new(3).token(500), MAJORITY, FAST_SWITCH_S, delayed)?;
     fenced.power_off(3)?;
 
     let has_countdown = |cluster: &Cluster| {
@@ -251,6 +263,7 @@ fn a_fencing_that_takes_its_course_has_a_countdown_and_no_dangerous_advice() -> 
         let open =
             problems.find(|problem| problem["code"] == "fencing-open").context("no alarm")?;
         ensure!(!status.contains("confirm-off") && status.contains("left to rejoin"), "{status}");
+        // Most of the delay of 600 s is still left.
         Ok(open["ends_by_itself"] == true && open["ends_in_ms"].as_u64() > Some(500_000))
     };
     fenced.cluster.wait_until("the countdown is shown", TIMEOUT, has_countdown)?;
@@ -259,7 +272,7 @@ fn a_fencing_that_takes_its_course_has_a_countdown_and_no_dangerous_advice() -> 
 
 #[test]
 fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
-    let mut fenced = Fenced::start(5, "", 0.1)?;
+    let mut fenced = Fenced::start(5, MAJORITY, FAST_SWITCH_S)?;
     fenced.power_off(4)?;
     fenced.power_off(5)?;
     fenced
@@ -273,21 +286,23 @@ fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
 /// restart before they fence its node.
 #[test]
 fn a_daemon_that_restarts_at_once_is_not_fenced() -> Result<()> {
-    let mut fenced = Fenced::start_changed(Conf::new(3).token(5000), "", 0.1, |text| text)?;
+    let mut fenced =
+        Fenced::start_changed(Conf::new(3).token(5000), MAJORITY, FAST_SWITCH_S, |text| text)?;
     fenced.cluster.node_mut(3)?.kill_daemon()?;
     fenced.cluster.wait_until("its end is known", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members == [1, 2]))
     })?;
     fenced.cluster.node_mut(3)?.start()?;
     fenced.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    fenced.wait_fenced(&[])
+    let nobody = [];
+    fenced.wait_fenced(&nobody)
 }
 
 /// A failed fencing is shown, and is retried until the switch works or an administrator confirms
 /// that the node is off.
 #[test]
 fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> Result<()> {
-    let mut fenced = Fenced::start(3, "", 0.1)?;
+    let mut fenced = Fenced::start(3, MAJORITY, FAST_SWITCH_S)?;
     fs::write(fenced.switch.path("broken-n3"), "")?;
     fenced.power_off(3)?;
     let shown = fenced.cluster.wait_until("the failure is shown", TIMEOUT, |cluster| {
@@ -320,7 +335,8 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
 /// means that it has quorum. A node that starts alone waits.
 #[test]
 fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
-    let mut fenced = Fenced::start(2, PAIR, 0.3)?;
+    let switch_seconds = 0.3;
+    let mut fenced = Fenced::start(2, PAIR, switch_seconds)?;
     let is_quorate = |cluster: &Cluster, number| Ok(cluster.node(number)?.status()?.quorum.quorate);
 
     for round in 1..=2 {
@@ -379,15 +395,17 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
 }
 
 /// The nodes lose contact at a random moment, and the switch works for one of them or for both. A
-/// node may act until its lease ends, and the two leases must not overlap for longer than the token
-/// timeout. The environment variable `ROUNDS` sets the number of repetitions.
+/// node may act until its *lease*, a permission that has to be renewed, ends. The two leases must
+/// not overlap for longer than the token timeout, after which a silent node counts as dead. The
+/// environment variable `ROUNDS` sets the number of repetitions.
 #[test]
 fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
     const TOKEN_TIMEOUT: Duration = Duration::from_millis(500);
     let rounds = std::env::var("ROUNDS").map_or(Ok(1), |rounds| rounds.parse())?;
     let mut prng =
         Prng::new(std::env::var("PROPTEST_RNG_SEED").map_or(Ok(0), |seed| seed.parse())?);
-    let mut fenced = Fenced::start(2, PAIR, 0.2)?;
+    let switch_seconds = 0.2;
+    let mut fenced = Fenced::start(2, PAIR, switch_seconds)?;
 
     for round in 1..=rounds {
         let broken = fenced.switch.path(match prng.below(3) {
@@ -408,7 +426,7 @@ fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
             let n1_acts = deadline_1 > now;
             let n2_acts = deadline_2 > now;
             let time = Duration::from_nanos(now - cut_at);
-            // Before that, both may still hold leases from before the cut.
+            // Within the token timeout, both may still hold leases from before the cut.
             if time >= TOKEN_TIMEOUT {
                 ensure!(!(n1_acts && n2_acts), "round {round}: both act after {time:?}");
                 if n1_acts || n2_acts {
@@ -426,7 +444,8 @@ fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
         fenced.power_off(dead)?;
         fenced.cluster.node_mut(dead)?.start()?;
         fenced.start_watcher(dead)?;
-        // A node that starts often is admitted later (R-124).
+        // A node that restarts often has to wait before it may rejoin, hence the long timeout
+        // (R-124).
         fenced.cluster.wait_formed(&[1, 2], TIMEOUT * 4)?;
     }
     Ok(())

@@ -30,9 +30,15 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the daemon may keep trying to resolve its own name.
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(45);
 
+/// The exit code of a refusal.
+const FAILED: i32 = 1;
+
+/// A short time after which a silent node counts as dead, so that a cluster forms quickly.
+const TOKEN_MS: u64 = 500;
+
 /// A lone node that would start if nothing were wrong.
 fn lone_node() -> Result<Cluster> {
-    binaries::cluster(&Conf::new(1).token(500))
+    binaries::cluster(&Conf::new(1).token(TOKEN_MS))
 }
 
 /// Checks that the daemon refuses this configuration with these words, and returns its output.
@@ -47,11 +53,16 @@ fn unusable_configurations_are_refused() -> Result<()> {
     let mut cluster = lone_node()?;
     let good = fs::read_to_string(cluster.node(1)?.config())?;
     let path = cluster.node(1)?.config();
-    let name = path.to_str().context("not UTF-8")?;
+    let file_name = path.to_str().context("not UTF-8")?;
 
-    refused_config(&mut cluster, b"", &["CM0001", "empty", name])?;
+    // The file is empty, is not XML, is binary, or has the wrong root element.
+    refused_config(&mut cluster, b"", &["CM0001", "empty", file_name])?;
     refused_config(&mut cluster, b" \n\t\n", &["empty"])?;
-    refused_config(&mut cluster, b"<cluster name=\"a\" config_version=\"1\"", &["CM0004", name])?;
+    refused_config(
+        &mut cluster,
+        b"<cluster name=\"a\" config_version=\"1\"",
+        &["CM0004", file_name],
+    )?;
     refused_config(&mut cluster, b"just a sentence", &["CM0004"])?;
     refused_config(&mut cluster, b"\x7fELF\x02\x01\x01\x00\xff\xfe\x00\x80", &["CM0003"])?;
     refused_config(
@@ -67,9 +78,9 @@ fn unusable_configurations_are_refused() -> Result<()> {
     huge.resize(64 << 20, b' ');
     refused_config(&mut cluster, &huge, &["CM0002"])?;
     let deep = "<a>".repeat(500_000);
-    refused_config(&mut cluster, deep.as_bytes(), &[name])?;
+    refused_config(&mut cluster, deep.as_bytes(), &[file_name])?;
 
-    // A failed start must not leave anything behind either.
+    // The failed starts have left nothing behind that would hinder a good one.
     fs::write(&path, &good)?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
@@ -88,6 +99,8 @@ fn all_problems_of_a_file_are_reported_together() -> Result<()> {
         </clusternodes>\n\
         <totem token=\"5\"/>\n\
         </cluster>\n";
+    // Line 2 has an empty name and a version that is no number, line 4 votes that are no number,
+    // line 5 a duplicate id, line 6 no id, and line 8 a timeout that is too short.
     let codes = ["CM0204", "CM0201", "CM0301", "CM0104", "CM0202"];
     let printed = refused_config(&mut cluster, text.as_bytes(), &codes)?;
     for place in [":2:", ":4:", ":5:", ":6:", ":8:"] {
@@ -152,7 +165,7 @@ fn unusual_content_is_a_warning_with_a_suggestion() -> Result<()> {
 
 #[test]
 fn a_wrong_own_address_is_refused_and_an_unresolved_peer_is_a_warning() -> Result<()> {
-    let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;
+    let mut cluster = binaries::cluster(&Conf::new(2).token(TOKEN_MS))?;
     let one = Lab::address(1);
     let two = Lab::address(2);
 
@@ -219,10 +232,11 @@ fn a_second_daemon_cannot_use_the_directories_or_port_of_the_first() -> Result<(
     };
 
     // The second daemon shares the run directory, then the state directory, then only the port.
-    refused(&mut second(&run, &other.join("state"))?, 1, &[run.to_str().context("UTF-8")?])?;
-    refused(&mut second(&other.join("run"), &cluster.node(1)?.state_dir())?, 1, &["state"])?;
+    refused(&mut second(&run, &other.join("state"))?, FAILED, &[run.to_str().context("UTF-8")?])?;
+    refused(&mut second(&other.join("run"), &cluster.node(1)?.state_dir())?, FAILED, &["state"])?;
+    // 5405 is the default UDP port.
     let port = ["5405", "in use"];
-    refused(&mut second(&other.join("run"), &other.join("state"))?, 1, &port)?;
+    refused(&mut second(&other.join("run"), &other.join("state"))?, FAILED, &port)?;
     cman_e2e::attempt::expect_nothing_left(&other.join("run"))?;
 
     // The first daemon is unaffected.
@@ -239,14 +253,14 @@ fn stale_sockets_are_replaced_but_other_files_are_not() -> Result<()> {
 
     // A socket without a daemon: the tool reports that, and a new daemon replaces it.
     drop(UnixListener::bind(&socket)?);
-    refused(node.tool_command().arg("status"), 1, &["not running", "cman_tool join"])?;
+    refused(node.tool_command().arg("status"), FAILED, &["not running", "cman_tool join"])?;
     node.start()?;
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
 
     // A killed daemon leaves its socket behind.
     cluster.node_mut(1)?.kill()?;
     ensure!(fs::exists(&socket)?, "kill -9 left no socket: this tests nothing");
-    refused(cluster.node(1)?.tool_command().arg("status"), 1, &["not running"])?;
+    refused(cluster.node(1)?.tool_command().arg("status"), FAILED, &["not running"])?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     cluster.node_mut(1)?.stop(REFUSAL_TIME_MAX)?;
@@ -286,11 +300,12 @@ fn no_permission() -> Result<()> {
     };
 
     // The key is for root only.
-    refused(&mut daemon(&node.run_dir(), &node.state_dir()), 1, &["cman.key", "permission"])?;
+    refused(&mut daemon(&node.run_dir(), &node.state_dir()), FAILED, &["cman.key", "permission"])?;
     give_to_unprivileged_user(&node.keyfile())?;
 
     // The directories belong to root.
-    let printed = refused(&mut daemon(&node.run_dir(), &node.state_dir()), 1, &["permission"])?;
+    let printed =
+        refused(&mut daemon(&node.run_dir(), &node.state_dir()), FAILED, &["permission"])?;
     ensure!(
         printed.contains("run") || printed.contains("state"),
         "it does not say where:\n{printed}"
@@ -299,7 +314,8 @@ fn no_permission() -> Result<()> {
     give_to_unprivileged_user(&node.run_dir())?;
     cman_e2e::attempt::expect_nothing_left(&node.run_dir())?;
 
-    // With directories and a key of its own it runs, and reports what is not available.
+    // With directories and a key of its own it runs, and warns that it can neither raise its
+    // priority nor lock its memory.
     let mut command = daemon(&node.run_dir(), &node.state_dir());
     let log = fs::File::create(node.log_file())?;
     command.stderr(log.try_clone()?).stdout(log);
@@ -311,7 +327,7 @@ fn no_permission() -> Result<()> {
     let mut tool = cluster.lab().command(1, setpriv);
     tool.args(["--reuid=65533", "--regid=65533", "--clear-groups"]).arg(&programs.cman_tool);
     tool.arg("--run-dir").arg(cluster.node(1)?.run_dir()).arg("leave");
-    let forbidden = refused(&mut tool, 1, &["permitted"]);
+    let forbidden = refused(&mut tool, FAILED, &["permitted"]);
 
     // Results are checked only after the daemon is killed, so that a failure leaves no process.
     child.kill()?;
@@ -344,11 +360,11 @@ fn wrong_arguments_are_refused() -> Result<()> {
     let programs = binaries::programs()?;
     for arguments in [&["--nonsense"][..], &["--log-level", "loud"], &["stray"], &["--run-dir"]] {
         let mut command = cluster.lab().command(1, &programs.cmand);
-        refused(command.args(arguments), 1, &[])?;
+        refused(command.args(arguments), FAILED, &[])?;
     }
     let mut command = cluster.lab().command(1, &programs.cmand);
     command.args(["--foreground", "--name", "n9", "--config"]).arg(cluster.node(1)?.config());
-    refused(&mut command, 1, &["n9", "n1", "--name"])?;
+    refused(&mut command, FAILED, &["n9", "n1", "--name"])?;
     let help = bounded(cluster.lab().command(1, &programs.cmand).arg("--help"), REFUSAL_TIME_MAX)?;
     ensure!(help.status.success(), "--help failed: {}", printed(&help));
     Ok(())

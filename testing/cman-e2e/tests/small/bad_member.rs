@@ -2,7 +2,8 @@
 //! their quorum, and that a growing cluster never has two sides with quorum.
 //!
 //! A *view* is the list of members that the nodes have agreed on, and its *coordinator* is the node
-//! that proposed it. A `WatchedCluster` records the views and quorum changes of each node.
+//! that proposed it. The other members are *ordinary*. A `WatchedCluster` records the views and
+//! quorum changes of each node.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -36,19 +37,22 @@ fn a_path_with_a_small_mtu_is_named_and_costs_nobody_quorum() -> Result<()> {
     let since = now_ns();
 
     // Large datagrams no longer reach the victim, so the others exclude it.
+    let mtu = 1300;
     for &other in &others {
-        watched.cluster.lab_mut().limit_size(other, victim, 1300)?;
+        watched.cluster.lab_mut().limit_size(other, victim, mtu)?;
     }
     let arguments = "send --group large --size 3000 --rate 50 --seconds 14";
     let sender = load::start(watched.cluster.node(others[0])?, arguments)?;
+    // Each of the others gets a view that has only the others.
     watched.watch.wait_view(&others, &others, since, TIMEOUT)?;
     let sent = sender.finish(TIMEOUT)?;
+    // The traffic has kept flowing, and the victim has not kept joining and dropping out.
     ensure!(sent.sent > Some(100), "too few messages were sent: {sent:?}");
     expect_quorum(&watched, &others, since)?;
     let views = watched.watch.views(others[0], since)?.len();
     ensure!(views <= 3, "{views} views: the member comes back in vain");
 
-    // The log and `cman_tool links` name the limit, less 28 bytes of IP and UDP headers.
+    // The log and `cman_tool links` name the MTU, less 28 bytes of IP and UDP headers.
     watched.cluster.wait_until("the limit in the log", TIMEOUT, |cluster| {
         let mut logs = others.iter().filter_map(|&other| Some(cluster.node(other).ok()?.log()));
         Ok(logs.any(|log| log.contains("datagrams above 1272 bytes do not reach")))
@@ -70,10 +74,11 @@ fn a_member_that_loses_most_datagrams_costs_nobody_quorum() -> Result<()> {
     let victim = *watched.ordinary()?.last().context("no member")?;
     let others = watched.others(&[victim]);
     let since = now_ns();
+    let loss_percent = 60.0;
     watched.cluster.lab_mut().change(|faults| {
         for &other in &others {
-            faults.loss(other, victim, 60.0);
-            faults.loss(victim, other, 60.0);
+            faults.loss(other, victim, loss_percent);
+            faults.loss(victim, other, loss_percent);
         }
     })?;
 
@@ -121,6 +126,7 @@ fn a_copy_of_the_coordinator_is_refused_at_once() -> Result<()> {
     node.start()?;
 
     let status = node.wait_exit(Duration::from_secs(5))?;
+    // The copy exits with the status for a refusal by the cluster, and its log names an address.
     ensure!(status.code() == Some(3), "it ended with {status}");
     expect_words(&node.log(), &["nodeid", "10.77.0."])?;
     watched.watch.expect_unchanged(&[1, 2, 3], since)
@@ -191,6 +197,7 @@ fn grow(old: &Conf, new: &Conf) -> Result<Cluster> {
         cluster.node(number)?.configure(new)?;
     }
     for restarted in old_nodes {
+        // An added node exits if the members refuse it, so it gets two attempts per restart.
         for _ in 0..2 {
             start_stopped(&mut cluster, added)?;
             expect_no_split_brain(&cluster, &all, Duration::from_secs(2))?;

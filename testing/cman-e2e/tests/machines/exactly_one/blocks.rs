@@ -46,6 +46,7 @@ fn nothing_starts_on_a_standby() -> Result<()> {
     cluster.test(|cluster| {
         cluster.prepare(UNITS)?;
         let printed = cluster.add("db", "--unit redis-server --fencing off")?;
+        // Only a start on n2 after this point counts.
         cluster.run(2, "rm -f /var/lib/redis/started")?;
 
         // All attempts are made, even after one of them has gone wrong.
@@ -56,6 +57,7 @@ fn nothing_starts_on_a_standby() -> Result<()> {
                 failures.push(format!("FAILED {name}: {why:#}"));
             }
         };
+        // Redis on n1 must keep running throughout.
         cluster.expect_undisturbed(1, "redis-server", || {
             check_attempt(
                 "a boot",
@@ -70,7 +72,8 @@ fn nothing_starts_on_a_standby() -> Result<()> {
         })?;
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
 
-        // The shared disk is a part of the service, and the local file system is not.
+        // `cman service add` has listed the shared disk as a part of the service, but not the local
+        // file system.
         expect_words(&printed, &["Service db consists of", "srv-data.mount", "need not disable"])?;
         ensure!(!printed.contains("srv-local"), "{printed}");
 
@@ -90,8 +93,8 @@ fn reboot_standby(cluster: &ServiceCluster) -> Result<()> {
     cluster.run(2, "mountpoint /srv/local && systemctl is-active multi-user.target")
 }
 
-/// Checks that no attempt has left a file. It removes such files, so that each attempt is judged by
-/// itself.
+/// Checks that no attempt has left the file `intruder` or `started`: `! rm` succeeds only if the
+/// file is missing. Removing the files lets each attempt be judged by itself.
 fn nothing_has_started(cluster: &ServiceCluster) -> Result<()> {
     let results = [
         cluster.run(1, "! rm /srv/data/intruder"),

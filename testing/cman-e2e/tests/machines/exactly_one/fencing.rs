@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 const DATABASE: &str = "volume data [Unit] PartOf=database.service
 plain database [Unit] RequiresMountsFor=/srv/data";
 
+/// The process and the mount of that service.
 const TRACES: &[&str] = &["database", "/srv/data"];
 
 /// Runs a test while n1 runs the service `db`, which has a process and a mount. The script `units`
@@ -37,12 +38,14 @@ fn with_database(units: &str, test: impl FnOnce(&ServiceCluster) -> Result<()>) 
     })
 }
 
-/// A forgotten process keeps the mount busy while its node is drained. cman kills that process
-/// rather than fence the node (KP-06).
+/// A forgotten process keeps the mount busy while its node is drained, which moves its services
+/// away. cman kills that process rather than fence the node (KP-06).
 #[test]
 #[ignore = "takes minutes"]
 fn a_process_in_the_mount_is_named_and_killed_after_a_minute() -> Result<()> {
     with_database("", |cluster| {
+        // cman's daemon must keep running. `occupy` starts a `sleep` in a directory, and returns
+        // its pid.
         cluster.expect_undisturbed(1, "cmand", || {
             let name = format!("sleep (pid {})", cluster.occupy(1, "/srv/data")?);
             let bystander = cluster.occupy(1, "/srv")?;
@@ -81,8 +84,9 @@ fn a_shutdown_waits_for_another_user_of_the_mount() -> Result<()> {
     })
 }
 
-/// The daemon crashes, so the node loses its lock, and the unit needs 15 s to stop. The daemon is
-/// back in time, so the stop completes without a reset (KP-09).
+/// The daemon crashes, so the node loses its right to run the service, whose unit needs 15 s to
+/// stop. systemd restarts the daemon before the watchdog would fire, so the stop completes without
+/// a reset (KP-09).
 #[test]
 fn a_crashed_daemon_returns_while_its_unit_stops() -> Result<()> {
     let units = "unit database.service.d/slow.conf [Service] 'ExecStop=sleep 15' \
@@ -104,7 +108,8 @@ fn a_frozen_systemd_is_no_failed_stop() -> Result<()> {
     with_database("", |cluster| {
         cluster.expect_undisturbed(1, "cmand", || {
             cluster.machines.signal_systemd(1, Signal::STOP)?;
-            // If the stop counted as failed, the node would leave the cluster after 75 s.
+            // If the stop counted as failed, the node would leave the cluster after 75 s, so this
+            // waits a little longer.
             cluster.run(OPERATOR, "sleep 82 & ! cman service move db --timeout 3 && wait")?;
             cluster.wait_for_alarm("service db")?;
             cluster.expect_only_on(1, TRACES)?;
@@ -125,6 +130,7 @@ fn a_node_whose_stop_command_fails_is_fenced_in_the_end() -> Result<()> {
         cluster.add("stack", "--unit stack")?;
         cluster.run(1, "ln -sf /bin/false /usr/local/bin/engine")?;
 
+        // The move fails, but for the first 55 s the daemon of n1 keeps running.
         cluster.expect_undisturbed(1, "cmand", || {
             cluster.run(OPERATOR, "sleep 55 & ! cman service move stack --timeout 3 && wait")
         })?;
@@ -136,9 +142,9 @@ fn a_node_whose_stop_command_fails_is_fenced_in_the_end() -> Result<()> {
     })
 }
 
-/// If the guard dies, the watchdog should reset the machine. The fake watchdog does not, which
-/// shows that it is unreliable. From then on, the other nodes must not assume that n2 fences itself
-/// (KP-42, FR-21).
+/// If the guard dies, the watchdog should reset the machine. The fake watchdog of n2 does not, so
+/// cman concludes that it is unreliable. From then on, the other nodes must not assume that n2
+/// fences itself (KP-42, FR-21).
 #[test]
 fn a_machine_that_has_outlived_its_guard_is_not_taken_for_fenced() -> Result<()> {
     ServiceCluster::with_fencing()?.test(|cluster| {

@@ -102,7 +102,8 @@ const RECURRING_HANG: Case = Case {
     },
 };
 
-/// An administrator restarts the unit, which takes longer than three checks. That is not a failure.
+/// An administrator restarts the unit, which takes 6 s. Three failed checks would normally move the
+/// service, but a restart is not a failure.
 const RESTART: Case = Case {
     service: "sluggish",
     units: "plain sluggish 'ExecStopPost=sleep 6'",
@@ -114,7 +115,8 @@ const RESTART: Case = Case {
     },
 };
 
-/// On n2 the check passes only 8 s after the start, which is within the default grace time.
+/// On n2 the check passes only 8 s after the start, which is within the default *grace time*: the
+/// time after a start in which failed checks do not count.
 const WARM_UP: Case = Case {
     service: "cold",
     units: "plain cold",
@@ -149,6 +151,7 @@ const BACKEND: Case = Case {
     options: "--unit front --check 'test ! -e /root/away' --check-interval 1 --check-grace 1",
     test: |cluster| {
         cluster.machines.run_on(&PAIR, "touch away")?;
+        // A back-off lasts at least 10 s, so a shorter gap can only be a move.
         let began = Instant::now();
         let mut last_seen = Instant::now();
         while began.elapsed() < Duration::from_secs(60) {
@@ -177,6 +180,8 @@ const BACK_OFF: Case = Case {
     test: |cluster| {
         cluster.machines.run_on(&PAIR, "touch broken")?;
         let began = Instant::now();
+        // The crash is the first failure of n1, so it gets a line too. Then wait for the third
+        // failure of each node.
         cluster.run(1, "echo >>broken; systemctl kill --signal=KILL broken")?;
         for node in PAIR {
             cluster.wait_until(node, "test $(wc -l <broken) -ge 3")?;

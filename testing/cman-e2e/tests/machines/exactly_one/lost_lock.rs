@@ -44,8 +44,8 @@ const CASES: [Case; 4] = [
         options: "--unit attached --stop-time 15",
         test: |cluster| cluster.expect_only_on(2, &["container"]),
     },
-    // The file stands for work that only the stop command can end. That command takes longer than
-    // the stop time, but if it were killed, the work would remain for ever.
+    // The file `stack` stands for work that only the stop command can end. That command takes
+    // longer than the stop time, but if it were killed, the work would remain for ever.
     Case {
         service: "stack",
         units: "unit stack.service [Service] Type=oneshot RemainAfterExit=yes \
@@ -75,6 +75,7 @@ fn children_and_containers_end_after_a_cut_and_can_return() -> Result<()> {
     ServiceCluster::new()?.test(|cluster| {
         case::add_all(cluster, &CASES)?;
 
+        // This makes the stop command of `patient` hang.
         cluster.run(1, "touch hang")?;
         cluster.cut_off(1)?;
         case::test_all(cluster, &CASES)?;
@@ -88,7 +89,7 @@ fn children_and_containers_end_after_a_cut_and_can_return() -> Result<()> {
 }
 
 /// systemd is frozen on the node that is cut off, so cman has to kill the process by itself. Both
-/// nodes are tested, because their layouts of control groups differ.
+/// nodes are tested, because the fixture gives them different layouts of control groups.
 #[test]
 fn the_kill_needs_no_systemd() -> Result<()> {
     ServiceCluster::new()?.test(|cluster| {
@@ -113,7 +114,8 @@ fn the_kill_needs_no_systemd() -> Result<()> {
 #[ignore = "needs two processors to itself for more than a minute"]
 fn the_most_units_end_in_time_although_they_ignore_sigterm() -> Result<()> {
     ServiceCluster::new()?.test(|cluster| {
-        let gap = ManyUnits::add(&cluster.machines, 256)?.cut(&mut cluster.machines)?;
+        let units_max = 256;
+        let gap = ManyUnits::add(&cluster.machines, units_max)?.cut(&mut cluster.machines)?;
         println!("the first new unit has started {gap:.2} s after the end of the last old one");
         ensure!(gap > 0.0, "the units were on both nodes for {:.2} s", -gap);
 

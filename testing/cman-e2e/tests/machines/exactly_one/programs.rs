@@ -86,9 +86,10 @@ const PROGRAMS: [Program; 6] = [
 const FUNCTIONS: &str = r#"sql() { (cd / && runuser -u postgres -- psql -qAtc "$1"); }
 writes() { rm -f /var/tmp/$1; sleep 1; test -e /var/tmp/$1; }"#;
 
-/// Creates the dummy programs `backup`, `stack` and `cronjob` with the functions of `units.sh`, and
-/// prepares PostgreSQL for the shared disk. cron runs an `@reboot` job only if `/run/crond.reboot`
-/// is missing, so the job removes that file in order to run at each start of cron.
+/// Creates three dummy programs with the functions of `units.sh`: `backup` is started by a timer,
+/// `stack` runs in an imitation of Docker, and `cronjob` is started by cron. Also prepares
+/// PostgreSQL for the shared disk. cron runs an `@reboot` job only if `/run/crond.reboot` is
+/// missing, so the job removes that file in order to run at each start of cron.
 const UNITS: &str = "timer backup; compose stack; writer cronjob
 systemctl stop cron; rm -f /run/crond.reboot
 echo '@reboot root rm /run/crond.reboot; exec /usr/local/bin/cronjob' >/etc/cron.d/job
@@ -116,8 +117,10 @@ fn the_programs_of_debian_run_on_exactly_one_machine() -> Result<()> {
     let mut cluster = ServiceCluster::with_fencing()?;
     let _disk = SharedDisk::attach(&cluster.machines)?;
     cluster.prepare(UNITS)?;
+    // Copy the data of PostgreSQL to the shared disk.
     cluster.run(1, "mount /shared-disk /mnt && cp -a data/. /mnt && umount /mnt")?;
-    // What ran on both nodes during the preparation must not count as an overlap.
+    // The fixture watches for programs that run on both nodes at once. Those that did so during the
+    // preparation must not count.
     cluster.restart_watch();
 
     cluster.test(|cluster| {
@@ -136,6 +139,7 @@ fn the_programs_of_debian_run_on_exactly_one_machine() -> Result<()> {
         }
 
         no_write_is_lost(cluster, 1)?;
+        // What `cman service add` printed is checked last.
         for (program, text) in PROGRAMS.iter().zip(printed) {
             expect_words(&text, program.remarks)?;
         }
@@ -176,6 +180,7 @@ fn move_all_to(cluster: &ServiceCluster, node: usize) -> Result<()> {
     })
 }
 
+/// cman blocks the units on the standby, so `systemctl start` succeeds there without any effect.
 fn start_on_standby(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
     for_all_programs(cluster, |program| {
         cluster.expect_undisturbed(holder, program.traces[0], || {
@@ -198,6 +203,7 @@ fn cut_network(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
     cluster.wait_until(holder, &format!("! mountpoint /var/lib/postgresql || {IS_RESET}"))?;
     reset_if_fenced(cluster, holder)?;
     all_work_on(cluster, other(holder))?;
+    // The guard may have decided on a reset just before the unmount ended, so look again.
     reset_if_fenced(cluster, holder)?;
 
     cluster.machines.lab_mut().heal()?;

@@ -55,6 +55,7 @@ impl ServiceCluster {
             Machines::new(Lab::new(3)?, &from_environment(INSTALLED)?).with_unified_groups(&[2]);
         let all = machines.all();
         machines.boot(&all)?;
+        // This file exists only in the unified layout.
         machines.run(2, "test -e /sys/fs/cgroup/cgroup.controllers")?;
 
         machines.configure(&Conf::new(3))?;
@@ -72,6 +73,7 @@ impl ServiceCluster {
     /// line in the journal, for which the script [`IS_RESET`] searches.
     pub(super) fn with_fencing() -> Result<Self> {
         let cluster = Self::new()?;
+        // The entry in `tmpfiles.d` creates the fake device again at each boot.
         let script = format!("{FAKE_WATCHDOG}\necho f /dev/watchdog >/etc/tmpfiles.d/fake.conf");
         cluster.machines.run_on(&cluster.machines.all(), &script)?;
         cluster.cman("--yes fence watchdog pacemakerd")?;
@@ -129,6 +131,8 @@ impl ServiceCluster {
 
     /// Waits until a service is running, and another node is ready to take it over.
     pub(super) fn wait_for_standby(&self, service: &str) -> Result<()> {
+        // The JSON object of the service must say that it is running, and list at least one
+        // standby.
         let row = format!(r#""name":"{service}"[^}}]*"running"[^}}]*"standby":."n"#);
         self.wait_until(OPERATOR, &format!("cman service list --json | grep '{row}'"))
     }
@@ -198,6 +202,7 @@ impl ServiceCluster {
         program: &str,
         action: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
+        // The states D, R and S leave out zombies and stopped processes.
         let script = format!("pgrep --oldest -x -r D,R,S {program}");
         let before = self.machines.run(node, &script)?;
         action()?;

@@ -63,7 +63,8 @@ const CLIENT: Case = Case {
     },
 };
 
-/// A bind mount would keep the file system alive after the service has unmounted it.
+/// A bind mount would keep the file system alive after the service has unmounted it, so cman must
+/// remove that too.
 const BIND_MOUNT: Case = Case {
     service: "bound",
     units: "volume bound; plain bound [Unit] RequiresMountsFor=/srv/bound",
@@ -83,6 +84,7 @@ const SYMLINK: Case = Case {
             plain linked 'ExecStartPre=mount -t tmpfs tmpfs /linked' 'ExecStopPost=umount /linked'",
     options: "--unit linked",
     test: |cluster| {
+        // A process in the directory makes the unmount fail.
         let pid = cluster.occupy(1, "/linked")?;
         cluster.cman_fails("service move linked --timeout 1")?;
         cluster.wait_until_listed("linked", "down .*/srv/linked is still mounted")?;
@@ -129,7 +131,8 @@ const TIMER: Case = Case {
     test: |cluster| move_there_and_back(cluster, "backup", &["backup"]),
 };
 
-/// The socket would start the unit again, so it is stopped and blocked on the standby too.
+/// The socket would start the unit again, so it stops with the unit. On the standby, starting the
+/// socket has no effect.
 const SOCKET: Case = Case {
     service: "listener",
     units: "plain listener [Unit] Requires=listener.socket
@@ -168,7 +171,7 @@ const OWN_MOUNT: Case = Case {
 };
 
 /// The service is configured under an alias of its unit, and the alias disappears while the unit
-/// runs.
+/// runs. The move must still stop the unit.
 const ALIAS: Case = Case {
     service: "redis",
     units: "systemctl enable redis-server",
@@ -220,6 +223,7 @@ const FAILED: Case = Case {
             'ExecStart=touch /root/stuck' 'ExecStop=rm /root/stuck'",
     options: "--unit stuck",
     test: |cluster| {
+        // Without this file, the stop command fails.
         cluster.run(1, "rm stuck")?;
         expect_words(&cluster.cman_fails("service move stuck")?, &["cannot stop"])?;
 

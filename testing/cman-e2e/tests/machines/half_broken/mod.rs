@@ -30,8 +30,8 @@ const AFTER_ERRORS: Duration = Duration::from_secs(45);
 /// The same if the disk path hangs.
 const AFTER_HANG: Duration = Duration::from_secs(120);
 
-/// The length of a glitch. It is too short to count as a failed path, but a file system that writes
-/// meanwhile is dead afterwards.
+/// The length of a *glitch*, a brief failure of a disk path. It is too short for cman to count the
+/// path as failed, but a file system that writes meanwhile is dead afterwards.
 const GLITCH: Duration = Duration::from_secs(5);
 /// How long both servers lose the disk array.
 const ARRAY_OUTAGE: Duration = Duration::from_secs(120);
@@ -74,8 +74,8 @@ fn glitch(pair: &SharedDiskPair, programs: &[Program], limit: Duration) -> Resul
     pair.expect_service(2, "a glitch", began, limit)
 }
 
-/// n2 cannot read its disk, so it stops being a standby. It becomes one again by itself when the
-/// path works.
+/// n2 cannot read its disk, so it stops being a standby, which is a node that could take over. It
+/// becomes one again by itself when the path works.
 fn lose_path_of_standby(pair: &SharedDiskPair, state: PathState, limit: Duration) -> Result<()> {
     pair.hardware(2).data.set(state);
     let is_reported = "cman service list | grep 'db .*running.*no standby'; ! cman check";
@@ -93,6 +93,7 @@ fn crash_on_last_node(pair: &SharedDiskPair, limit: Duration) -> Result<()> {
     if pair.machines().is_on(1)? {
         pair.database.cut_power(1)?;
     }
+    // Wait until n2 has noticed the loss, and has quorum without n1.
     pair.machines().repeat(
         2,
         "cman node list | grep -v member | grep n1; cman wait --quorum",
@@ -118,6 +119,8 @@ fn services_leave_a_failed_disk_path_and_avoid_a_standby_with_one() -> Result<()
 fn a_wrong_data_directory_and_a_dead_file_system_are_noticed() -> Result<()> {
     SharedDiskPair::test(&[POSTGRESQL, NGINX], |pair| {
         test_node_with_local_data(pair)?;
+
+        // cman must notice the dead file system of `web` even without a health check.
         pair.run(1, "cman service set web --unset check")?;
         glitch(pair, &[POSTGRESQL, NGINX], AFTER_ERRORS + TIMEOUT)
     })
@@ -161,7 +164,7 @@ fn test_node_with_local_data(pair: &SharedDiskPair) -> Result<()> {
 
 /// Tests each fault of a disk path, first with the health check of the manual and then without a
 /// check. The program is the only service. Otherwise another service could get n1 fenced, which
-/// would move this one too.
+/// would move this one too. `restore` repairs the paths, and moves the service back to n1.
 fn survive_each_fault(program: Program) -> Result<()> {
     SharedDiskPair::test(&[program], |pair| {
         for has_check in [true, false] {
@@ -202,7 +205,8 @@ fn nginx_is_served_again_after_each_fault_of_a_disk_path() -> Result<()> {
     survive_each_fault(NGINX)
 }
 
-/// Both servers lose their disks. A move cannot help, so cman only raises an alarm.
+/// Both servers lose their disks. A move cannot help, so cman only raises an alarm. In particular,
+/// it does not let a watchdog reset a server.
 fn lose_array(state: PathState) -> Result<()> {
     SharedDiskPair::test(&ALL, |pair| {
         let began = Instant::now();

@@ -3,7 +3,9 @@
 //! many clients (INV-NO-HARM). It may only raise an alarm.
 //!
 //! The tests use two servers with shared disks. The services begin on n1, and a client on a third
-//! machine sends real requests.
+//! machine sends real requests. The service `db` runs PostgreSQL on `/srv/db`, and `cache` runs
+//! Redis on `/var/lib/redis`. Each server has a watchdog, which resets it if it loses quorum and
+//! cannot stop its services.
 
 use super::shared_disk_pair::{POSTGRESQL, REDIS, SharedDiskPair};
 use anyhow::{Result, ensure};
@@ -23,7 +25,7 @@ pub(super) const AFTER_FAILURES: Duration = Duration::from_secs(15);
 const AFTER_TIMEOUTS: Duration = Duration::from_secs(75);
 
 /// Replaces the health checks of the package with simple ones, which cannot tell "busy" from
-/// "broken".
+/// "broken". Each only tries a small write.
 const PLAIN_CHECKS: &str = r#"
 cman service set db --check "setpriv --reuid postgres psql -Xc \
     \"SELECT pg_logical_emit_message(true, 'cman', 'check')\""
@@ -36,11 +38,13 @@ const CRASH_WITH_LONG_RECOVERY: &str = "cd /srv/db/main/pg_logical
     setpriv --reuid postgres psql -Xqc CHECKPOINT
     mv replorigin_checkpoint /root; mkfifo -m 666 replorigin_checkpoint
     pkill -KILL -f '^postgres: .*walwriter'";
+/// Opens the pipe, removes its name, and sends the saved content of the file through it.
 const FINISH_RECOVERY: &str = "cd /srv/db/main/pg_logical
     timeout 30 sh -c 'exec >replorigin_checkpoint; rm replorigin_checkpoint
         cat /root/replorigin_*'";
 
-/// Gives Redis 12,000 keys that it cannot save. They would be lost if it were killed.
+/// Gives Redis 12,000 keys, and fills its disk so that it cannot save them. They would be lost if
+/// it were killed.
 const FILL_DISK_OF_REDIS: &str = "
     seq 12000 | sed 's/.*/SET key& value/' | redis-cli >/dev/null
     cat /dev/zero >/var/lib/redis/filler || true
@@ -97,6 +101,8 @@ fn move_during_backup(pair: &SharedDiskPair, length: Duration) -> Result<()> {
     sleep(length);
     expect_alarm(pair, "/srv/db is frozen")?;
 
+    // `db` now completes its move. `cache` is moved too, because `expect_service` expects all
+    // services on one server.
     pair.run(1, "fsfreeze --unfreeze /srv/db; cman service move cache n2")?;
     pair.expect_service(2, "the thaw", Instant::now(), TIMEOUT)?;
     ensure!(pair.resets() == 0, "a server was reset");
@@ -115,7 +121,8 @@ fn a_recovery_a_full_disk_and_a_backup_restart_nothing() -> Result<()> {
     })
 }
 
-/// Each trouble outlasts the timeouts after which a service would be killed (KP-43, KP-45).
+/// Each trouble outlasts the timeouts after which a service would be killed (KP-43, KP-45). In a
+/// `Rush`, clients take all connections of the database.
 #[test]
 #[ignore = "takes minutes"]
 fn long_troubles_restart_nothing() -> Result<()> {
@@ -133,6 +140,7 @@ fn long_troubles_restart_nothing() -> Result<()> {
 fn a_long_backup_restarts_nothing_and_is_thawed_only_to_prevent_a_reset() -> Result<()> {
     SharedDiskPair::test(&[POSTGRESQL, REDIS], |pair| {
         pair.run(1, PLAIN_CHECKS)?;
+        // Both backups end by thawing the file system. That would fail if cman had thawed it first.
         expect_no_stop(pair, || pair.database.sit_out(Strain::Backup, AFTER_TIMEOUTS))?;
         move_during_backup(pair, AFTER_TIMEOUTS + AFTER_FAILURES)?;
 
@@ -141,7 +149,11 @@ fn a_long_backup_restarts_nothing_and_is_thawed_only_to_prevent_a_reset() -> Res
         pair.run(1, FILL_DISK_OF_REDIS)?;
         pair.run(1, "fsfreeze --freeze /srv/db")?;
         expect_alarm(pair, "/srv/db is frozen")?;
-        pair.machines().lab().plug(1, false)?;
+        let is_plugged = false;
+        pair.machines().lab().plug(1, is_plugged)?;
+
+        // The test does not thaw the file system. So n2 can take over without a reset of n1 only if
+        // cman has thawed it. n2 gets the full disk of Redis, and must make room there.
         pair.machines().repeat(
             2,
             "mountpoint /var/lib/redis; rm /var/lib/redis/filler",
@@ -175,6 +187,8 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
             expect_alarm(pair, "short of processes")
         })?;
         expect_no_stop(pair, || {
+            // Three file descriptors leave none to open. The alarm has the same text for both
+            // shortages.
             limit_files("3")?;
             sleep(AFTER_FAILURES * 2);
             expect_alarm(pair, "short of processes")?;

@@ -3,7 +3,8 @@
 //! alarm (KP-43).
 //!
 //! The tests use two servers with shared disks. The services begin on n1, and a client on a third
-//! machine sends real requests.
+//! machine sends real requests. `expect_no_stop` runs an action, and checks that the database was
+//! neither restarted nor moved.
 
 use super::{
     AFTER_HANG,
@@ -38,7 +39,9 @@ const UPGRADE: &str = "
     pg_upgradecluster -v 17 --rename new 17 main /srv/db/new
     cman maintenance end --no-wait";
 
-/// The steps of the guide after `pg_upgradecluster`, which leaves the old instance stopped.
+/// The steps of the manual's guide for PostgreSQL that follow `pg_upgradecluster`. They make the
+/// new instance the unit of the service. The first two commands restore the state in which the
+/// guide begins them: a maintenance, with the old instance stopped.
 const ADOPT_NEW_INSTANCE: &str = "
     cman maintenance begin --service db
     systemctl stop postgresql@17-main
@@ -73,10 +76,12 @@ fn a_hung_database_fails_over_although_its_clients_take_all_connections() -> Res
 fn a_german_database_that_is_full_or_wants_a_password_keeps_its_sessions() -> Result<()> {
     SharedDiskPair::test(&[POSTGRESQL], |pair| {
         pair.run(1, SPEAK_GERMAN)?;
+        // Clients take all connections, and the server refuses further ones in German.
         expect_no_stop(pair, || pair.database.sit_out(Strain::Rush, AFTER_FAILURES * 2))?;
         pair.run(1, "grep 'zu viele Verbindungen' /var/log/postgresql/*")?;
 
-        // The check can no longer log in, and exits with the status for "busy".
+        // The check can no longer log in, and exits with 199, the status for "busy". An open
+        // session survives.
         expect_no_stop(pair, || {
             let mut session = pair.database.open_session()?;
             pair.run(1, REQUIRE_LOCAL_PASSWORD)?;

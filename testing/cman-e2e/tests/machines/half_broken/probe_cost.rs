@@ -31,7 +31,8 @@ printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/idle.service
 systemctl daemon-reload";
 
 /// Prints the seconds of processor time of the keeper and its children, whether they still run or
-/// have ended. A child may end between being listed and being read.
+/// have ended. A child may end between being listed and being read. Fields 14 to 17 of `stat` are
+/// the user and system time of a process and of its ended children.
 const KEEPER_SECONDS: &str = r#"
 keeper=$(systemctl show --property MainPID --value cman-services)
 {
@@ -62,6 +63,8 @@ fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
 fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
     let machines = cluster(NODES.len())?;
     machines.run_on(&NODES, &format!("{IDLE_UNIT}\n{FAKE_WATCHDOG}"))?;
+    // A service with mounts needs fencing. In a pair, watchdog fencing needs a third vote, which a
+    // *witness* on a shared disk provides.
     let mut witness = DiskPath::default();
     for node in NODES {
         witness.attach_witness(&machines, node)?;
@@ -73,11 +76,13 @@ fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
     let names: Vec<_> = (1..=MOUNTS).map(|number| format!("data{number}")).collect();
     let disks = names.iter().map(|name| SharedDisk::attach_as(&machines, name));
     let disks = disks.collect::<Result<Vec<_>>>()?;
-    // Otherwise n2 would see the mounts of n1, and would not be a standby.
+    // n2 gets devices of its own for the same data. The containers share a kernel, so otherwise n2
+    // would see the mounts of n1, and would not be a standby.
     let _own_devices =
         disks.iter().map(|disk| disk.separate(&machines, 2)).collect::<Result<Vec<_>>>()?;
     // In a container, a standby searches all processes for users of its devices, because a busy
-    // device may be that of the holder. n2 has devices of its own, so it can act as a real machine.
+    // device may be that of the holder. n2 does not need that costly search, so remove the file by
+    // which its keeper recognizes a container.
     machines.run(2, "rm /run/systemd/container")?;
     let mounts: Vec<_> =
         names.iter().map(|name| format!("--mount /dev/{name}:/srv/{name}")).collect();

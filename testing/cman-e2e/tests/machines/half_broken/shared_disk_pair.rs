@@ -226,6 +226,7 @@ impl SharedDiskPair {
         }
 
         for Program { service, .. } in &self.programs {
+            // After a failure, a node refuses the service for a while. `service start` ends that.
             let script = format!("cman service start {service}; cman service move {service} n1");
             self.machines().repeat(1, &script, TIMEOUT)?;
         }
@@ -235,6 +236,8 @@ impl SharedDiskPair {
     /// Waits until n2 could take over each service.
     pub(super) fn wait_for_standby(&self) -> Result<()> {
         let count = self.programs.len();
+        // Each service must run on n1 with n2 as its standby. `cman config explain` succeeds if the
+        // cluster would survive the loss of n1.
         let row = r#""running","node":"n1"[^}]*"standby":."n2""#;
         let is_ready = format!(
             "test $(cman service list --json | grep -o '{row}' | wc -l) = {count}

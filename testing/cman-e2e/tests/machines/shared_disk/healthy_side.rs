@@ -94,7 +94,7 @@ impl NginxPair {
         let machines = &self.machines;
         let partner = 3 - victim;
         self.wait_until_healthy()?;
-        let losses = machines.run(partner, COUNT_LOSSES)?;
+        let quorum_losses = machines.run(partner, COUNT_LOSSES)?;
         let was_holder = machines.run(victim, "pidof nginx").is_ok();
 
         machines.lab().plug(victim, false)?;
@@ -105,13 +105,16 @@ impl NginxPair {
         let gap = self.client.gap_until(&Lab::name(partner), TIMEOUT)?;
         println!("the cable of n{victim}: a gap of {gap:.1?}");
         ensure!(was_holder || gap.is_zero(), "the loss of the standby caused a gap of {gap:.1?}");
-        ensure!(machines.run(partner, COUNT_LOSSES)? == losses, "n{partner} lost its quorum");
+        ensure!(
+            machines.run(partner, COUNT_LOSSES)? == quorum_losses,
+            "n{partner} lost its quorum"
+        );
         machines.lab().plug(victim, true)
     }
 }
 
-/// `ROUNDS=10` pulls the cable of each machine both while it runs the service and while it is the
-/// standby, and prints the gaps.
+/// By default, this pulls the cable of the standby, and then that of the node with the service.
+/// With the environment variable `ROUNDS=10`, it does both to each machine, and prints the gaps.
 #[test]
 fn a_client_is_served_after_either_cable_is_pulled() -> Result<()> {
     let rounds = std::env::var("ROUNDS").map_or(Ok(2), |rounds| rounds.parse())?;
@@ -139,6 +142,7 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
             machines.run(drained, FIREWALL)?;
             let has_won = format!("cman witness status | grep 'Record:.* for n{holder}$'");
             machines.repeat(holder, &has_won, TIMEOUT)?;
+            // `X` marks a node that is no longer a member, and `M` a member.
             machines.repeat(holder, "cman_tool nodes | grep ' X '", TIMEOUT)?;
             pair.client.gap_until(&Lab::name(holder), TIMEOUT)?;
             ensure!(
@@ -185,11 +189,13 @@ fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<
 fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() -> Result<()> {
     NginxPair::start()?.run(|pair| {
         let machines = &pair.machines;
-        // The witness program needs a privilege in order to ping (W-17).
+        // With `--ping`, a node pings this address to detect a network fault of its own (W-17). The
+        // witness program needs a privilege for that, which its unit must grant.
         let add = "cman witness add disk:///dev/disk/by-partlabel/witness --ping";
         machines.run(1, &format!("{add} {}", Lab::address(OUTSIDE)))?;
 
-        // This result says that the machine ran for 9.6 s, where 3.75 s to 5.6 s are allowed.
+        // Fake a failed test of n1's watchdog: the reset came after 9.6 s, where 3.75 s to 5.6 s
+        // are allowed.
         let result = "/var/lib/cman/watchdog-test";
         machines.run(1, &format!("printf 'boot\\n3750\\n5600\\n9600\\n' >{result}"))?;
         machines.run(1, "cman-guard --test-result 2>&1 | grep 'do not rely on the guard'")?;
@@ -209,8 +215,9 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
         machines.run(1, &format!("rm {result}"))?;
         pair.wait_until_healthy()?;
 
-        // nginx fails on n1, which cannot store that n2 takes over.
-        let losses = machines.run(2, COUNT_LOSSES)?;
+        // nginx fails on n1. n2 may start it only when all members have recorded that on their
+        // disks. n1 cannot, so it leaves the cluster.
+        let quorum_losses = machines.run(2, COUNT_LOSSES)?;
         let immutable = ImmutableState::set(machines)?;
         machines.run(1, "echo broken >/etc/nginx/nginx.conf; pkill -KILL -x nginx")?;
         println!("the unwritable state: a gap of {:.1?}", pair.client.gap_until("n2", TIMEOUT)?);
@@ -224,13 +231,13 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
 
         drop(immutable);
         machines.repeat(1, "cman wait --quorum --timeout 1", TIMEOUT)?;
-        ensure!(machines.run(2, COUNT_LOSSES)? == losses, "n2 lost its quorum");
+        ensure!(machines.run(2, COUNT_LOSSES)? == quorum_losses, "n2 lost its quorum");
         Ok(())
     })
 }
 
-/// Keeps the state directory of n1 immutable until it is dropped. Otherwise the files of the test
-/// could not be removed.
+/// Keeps the state directory of n1 immutable until this is dropped. If the flag stayed, the files
+/// of the test could not be removed.
 struct ImmutableState<'a>(&'a Machines);
 
 impl<'a> ImmutableState<'a> {

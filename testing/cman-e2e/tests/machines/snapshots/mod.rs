@@ -4,7 +4,8 @@
 //! `REWRITE=1 cargo xtask machines test snapshots`, and read the difference as a new user would.
 //!
 //! Each state is held still while the commands run. What varies all the same, such as the time of
-//! day, is replaced by the rules in `masks.sed`.
+//! day, is replaced by the rules in `masks.sed`. `snapshots.take(2, STATE)` runs the commands on
+//! n2, and compares their output with the stored text for that state.
 
 mod commands;
 mod comparison;
@@ -22,7 +23,7 @@ use std::fs;
 const ADD_SERVICE: &str = "cman service add web --address 10.77.0.50 --unit nginx \
     --check 'curl --fail --silent http://$CMAN_URL_HOST/'";
 
-/// Keeps each fencing by `fence_mock` in progress until its victim is declared off.
+/// Keeps each fencing by `fence_mock` in progress until a file such as `/mnt/shared/n1.off` exists.
 const SLOW_FENCE_DEVICE: &str =
     r#"echo 'until test -e /mnt/shared/$node.off; do sleep 0.2; done' >/mnt/shared/fence-device"#;
 
@@ -32,7 +33,8 @@ const SLOW_START: &str = r#"mkdir /etc/systemd/system/nginx.service.d
         >/etc/systemd/system/nginx.service.d/slow.conf
     systemctl daemon-reload"#;
 
-/// Some warnings appear only on virtual machines, and must not depend on the host of the test.
+/// Some warnings appear only on virtual machines. The output must not depend on the host of the
+/// test, so all machines pretend to be virtual.
 const APPEAR_VIRTUAL: &str = "ln -s /bin/true /usr/local/bin/systemd-detect-virt";
 
 /// Machines with the package, which share a directory.
@@ -74,15 +76,18 @@ fn three_nodes_with_fence_devices() -> Result<()> {
     wait_for(&machines, 2, "cman check", "^OK")?;
     snapshots.take(2, "healthy")?;
 
+    // n1 dies, and its fencing does not finish.
     machines.run(2, SLOW_FENCE_DEVICE)?;
     machines.cut_power(1)?;
     wait_for(&machines, 2, "cman log", "service web is down.*waiting for the fence device")?;
     snapshots.take(2, "failover")?;
 
+    // The failover completes, and then n3 dies too.
     machines.run(2, "touch /mnt/shared/n1.off")?;
     wait_for(&machines, 2, "cman log", "service web runs on n2")?;
     machines.cut_power(3)?;
-    // n2 keeps n3 as a silent member for a while, and waits in vain for its acknowledgements.
+    // n2 keeps n3 as a silent member for a while, and gets no acknowledgements from it. n2 must not
+    // conclude from that that n3 cannot write to its disk.
     machines.wait("n2 has removed n3", 2 * TIMEOUT, || {
         let status = machines.run(2, "cman status")?;
         ensure!(!status.contains("cannot write"), "a dead node is taken for a bad disk: {status}");

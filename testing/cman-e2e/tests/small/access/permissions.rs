@@ -1,4 +1,8 @@
 //! Compares the answers of a real daemon with the table of requests in SECURITY.md.
+//!
+//! The daemon has several Unix sockets, each with its own permissions. The table has a column for
+//! each socket, which says which requests are permitted there. `samples` has an example of each
+//! request.
 
 use super::{
     ADMITTED, CLIENT, Client, IN_GROUP_ROOT, MONITOR, ROOT, STRANGER, User, error_code, lone_node,
@@ -27,6 +31,7 @@ const KINDS_OF_USERS: [(User, &str, &str); 6] = [
     (CLIENT, PUBLIC_SOCKET, PUBLIC_SOCKET),
     (ADMITTED, USERS_SOCKET, USERS_SOCKET),
     (IN_GROUP_ROOT, USERS_SOCKET, USERS_SOCKET),
+    // Root has all its rights on `users.sock` too.
     (ROOT, USERS_SOCKET, ADMIN_SOCKET),
     (ROOT, ADMIN_SOCKET, ADMIN_SOCKET),
 ];
@@ -46,6 +51,7 @@ fn documented() -> Result<BTreeMap<&'static str, BTreeSet<&'static str>>> {
         let permitted = row.iter().filter(|(_, cell)| **cell == "yes");
         let columns: BTreeSet<_> = permitted.map(|(heading, _)| *heading).collect();
         let requests = row.get("requests").context("the column of requests is missing")?;
+        // The names of the requests are between backticks.
         for request in requests.split('`').skip(1).step_by(2) {
             ensure!(table.insert(request, columns.clone()).is_none(), "{request} is listed twice");
         }
@@ -60,7 +66,8 @@ fn cells(row: &str) -> Vec<&str> {
 /// Whether the protocol has a request with this number.
 fn is_request(number: u16) -> Result<bool> {
     const KIND_OFFSET: usize = 4;
-    // A frame without a body. The decoder calls it damaged if this kind needs one.
+    // Give this number to a frame without a body. If the request needs a body, the decoder returns
+    // an error, which also shows that it knows the number.
     let mut frame = encode(&Message::Request(Request::Status))?;
     frame[KIND_OFFSET..][..2].copy_from_slice(&number.to_le_bytes());
     let mut decoder = Decoder::new();
@@ -73,6 +80,7 @@ fn the_table_lists_every_kind_of_request() -> Result<()> {
     let samples = samples::all()?;
     let sampled: BTreeSet<_> =
         samples.iter().map(|(_, request)| Message::Request(request.clone()).kind()).collect();
+    // The numbers of all requests lie between these two.
     for number in kind::HELLO + 1..kind::EVENTS {
         ensure!(is_request(number)? == sampled.contains(&number), "{number:#06x} has no sample");
     }
@@ -100,7 +108,8 @@ fn is_permitted(cluster: &mut Cluster, user: User, socket: &str, request: Reques
     let reply = if has_reply {
         client.request(request)?
     } else {
-        // A refusal would arrive before the reply to the next request.
+        // This request is answered only if it is refused. So ask for the status too: a refusal
+        // would arrive before that reply.
         client.send(request)?;
         client.request(Request::Status)?
     };
@@ -133,7 +142,8 @@ fn every_kind_of_user_may_send_exactly_what_the_table_says() -> Result<()> {
     Ok(())
 }
 
-/// The fence service joins its group on `cman.sock`.
+/// Process groups whose names begin with `cman-fence-` are reserved for root. cman's fence service
+/// runs as root, but joins its group on `cman.sock`.
 #[test]
 fn root_may_join_its_own_groups_on_the_public_socket() -> Result<()> {
     let mut cluster = lone_node()?;

@@ -1,5 +1,6 @@
 //! Tests that a reserve is kept for root: all other users together get only half of each limit of
-//! the node, such as the number of barriers.
+//! the node, such as the number of barriers, which are named points at which programs on several
+//! nodes wait for each other.
 
 use super::{CLIENT, Client, ROOT, User, error_code, lone_node, samples};
 use anyhow::{Result, ensure};
@@ -15,6 +16,7 @@ use cman_types::{
 
 const OTHER_CLIENT: User = User { uid: 61_010, ..CLIENT };
 
+/// The daemon's limits for memberships in process groups, and for barriers.
 const MEMBERSHIPS_MAX: usize = 16_384;
 const BARRIERS_MAX: usize = 1024;
 
@@ -50,6 +52,7 @@ fn users_get_half_of_the_group_memberships() -> Result<()> {
 fn users_get_half_of_the_barriers() -> Result<()> {
     users_get_half_of(BARRIERS_MAX, |client, number| {
         let name = BarrierName::new(number.to_string().as_bytes())?;
+        // A barrier for two nodes never completes here, so it keeps counting against the limit.
         let register = ClassicRequest::BarrierRegister { name, flags: 0, nodes: 2 };
         Ok(error_code(&client.request(Request::Classic(register))?).is_none())
     })

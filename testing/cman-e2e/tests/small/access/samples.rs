@@ -1,5 +1,8 @@
 //! Provides a sample of each request of the client protocol, so that a test can compare the
 //! daemon's permissions with the table of requests in SECURITY.md.
+//!
+//! Only the permission is tested, so a request may fail for any other reason. Most numbers and
+//! names in the samples are therefore arbitrary.
 
 use super::{absent_node, set_key};
 use anyhow::Result;
@@ -46,12 +49,12 @@ pub(super) fn join(group: &str) -> Result<Request> {
 /// words for that argument.
 fn exceptions() -> Result<Vec<(&'static str, Request)>> {
     let acquire = |terms| Request::Keeper(KeeperRequest::Acquire { id: 1, terms });
-    let question = LockTerms::new(LockName::new("service/?/1")?);
+    let service_lock = LockTerms::new(LockName::new("service/?/1")?);
     let unit = LockTerms { kind: LockKind::FencedUnit, ..LockTerms::new(LockName::new("unit")?) };
     let device_key = "runtime.votequorum.qdevice.1.name".to_owned();
     let user_key = || "uidgid.uid.61999".to_owned();
     Ok(vec![
-        ("service/*", acquire(LockTerms { is_candidate: false, ..question })),
+        ("service/*", acquire(LockTerms { is_candidate: false, ..service_lock })),
         ("for a unit", acquire(unit)),
         ("cman-fence-*", join("cman-fence-roll-call")?),
         ("dlm:*", join("dlm:controld")?),
@@ -105,6 +108,7 @@ fn general() -> Result<Vec<Request>> {
     ])
 }
 
+/// The requests of the original cman's interface, apart from those about fencing.
 fn classic() -> Result<Vec<Request>> {
     let name = BarrierName::new(b"barrier")?;
     let requests = [
@@ -155,6 +159,7 @@ fn fencing() -> Vec<Request> {
     requests.map(Request::Classic).into()
 }
 
+/// The requests of programs that were written for corosync, and of tie-breakers.
 fn corosync() -> Vec<Request> {
     let key = || "program.state".to_owned();
     let ring = ViewName { epoch: Epoch(1), coordinator: absent_node() }.into();
@@ -190,6 +195,7 @@ fn corosync() -> Vec<Request> {
     requests.into_iter().map(Request::Corosync).chain([set_key(&key())]).collect()
 }
 
+/// The requests of a *keeper*, which is a program that holds cluster-wide locks.
 fn keeper() -> Result<Vec<Request>> {
     let requests = [
         KeeperRequest::Acquire { id: 1, terms: LockTerms::new(LockName::new("job")?) },

@@ -7,7 +7,8 @@
 //!
 //! The test agent `lab:daemon` runs a process with the name of its parameter `program`. Each of its
 //! actions also runs the *hook* `/root/PROGRAM.ACTION` if that exists. Just before the hook, it
-//! creates the file `PROGRAM.reached`.
+//! creates the file `PROGRAM.reached`. In a hook, `fail STATUS REASON` lets the action fail. Agents
+//! and the other parts of a service are called its *steps*.
 
 use super::with_shared_disk;
 use crate::exactly_one::service_cluster::{OPERATOR, PAIR, ServiceCluster};
@@ -64,7 +65,7 @@ fn a_container_that_does_not_stop_runs_once(cluster: &ServiceCluster) -> Result<
 /// The standby cleans up after a process that has died. The agent is given in the syntax of
 /// Pacemaker's tools, and its debug log (`trace_ra`) shows that it gets the timeout of its stop.
 fn a_stale_pid_file_is_cleaned_up(cluster: &ServiceCluster) -> Result<()> {
-    // No process can have this number.
+    // Both nodes get a pid file with a number that no process can have.
     cluster.prepare("idler worker; echo 4194304 >/run/anything_nightly.pid")?;
     let agent = "nightly ocf:heartbeat:anything binfile=/usr/local/bin/worker cmdline_options=1d \
                  trace_ra=1 op stop timeout=1m30s";
@@ -83,12 +84,14 @@ fn an_upgrade_of_an_agent_keeps_the_standby(cluster: &ServiceCluster) -> Result<
     cluster
         .add("app", "--agent 'lab:daemon program=app text=a cman_env_HTTPS_PROXY=proxy.test:1'")?;
 
+    // The empty hook for `monitor` shows when n2 has probed the upgraded agent.
     let upgrade = r#"sed -i 's/"validate-all"/"promote"/; s/"text"/"words"/' \
         /usr/lib/ocf/resource.d/lab/daemon; echo : >app.monitor; rm -f app.reached"#;
     cluster.run(2, &format!("{upgrade}; systemctl restart cman-services"))?;
     cluster.wait_until(2, "test -e app.reached")?;
 
     cluster.move_to("app", 2)?;
+    // The parameter `cman_env_HTTPS_PROXY` has reached the agent as an environment variable.
     cluster.run(2, "grep -x proxy.test:1 proxy")
 }
 
@@ -102,8 +105,9 @@ fn a_refusal_changes_nothing_and_no_value_reaches_a_report() -> Result<()> {
                   echo "$OCF_RESKEY_text" >/root/text' >app.start"#;
         cluster.machines.run_on(&PAIR, hook)?;
 
-        // Checking the steps uses locks, which normally need a higher feature level than this
-        // cluster has. A refused command must not leave even that level changed (KP-36).
+        // The feature level in the configuration says which features the cluster may use. This
+        // cluster has level 1, and services need a higher one. A refused command must not change
+        // even that level (KP-36).
         let config = || cluster.machines.run(OPERATOR, "cat /etc/cluster/cluster.conf");
         let before = config()?;
         ensure!(cluster.cman("config level")?.trim() == "1", "the cluster has locks already");
@@ -111,7 +115,8 @@ fn a_refusal_changes_nothing_and_no_value_reaches_a_report() -> Result<()> {
         expect_words(&cluster.cman_fails(refused)?, &["returned 6: cannot use ${text}"])?;
         ensure!(config()? == before, "a refused command has changed the configuration");
 
-        // The value `-` is read from standard input. It reaches the agent, but is not shown.
+        // Each value `-` is read from standard input: first the parameter, then the check. The
+        // parameter reaches the agent, but is not shown.
         cluster.add("app", "--agent 'lab:daemon program=app text=-phush2'")?;
         let set = "printf '%s\\n' -phush3 'true -phush4' | \
                    cman service set app --agent 'lab:daemon program=app text=-' --check -";

@@ -15,9 +15,9 @@ use super::{STEPS, TRACES, with_shared_disk};
 use crate::exactly_one::service_cluster::{IS_RESET, LONG_TIMEOUT, OPERATOR, ServiceCluster};
 use anyhow::{Context, Result, ensure};
 
-/// The test agent supports hooks by itself. This script adds them to the unit, and to the mount
-/// under the name `disk`. The file `outside` makes the agent start its process outside of its unit,
-/// where the keeper cannot kill it.
+/// The test agent supports hooks by itself, in which `fail STATUS REASON` lets the action fail.
+/// This script adds them to the unit, and to the mount under the name `disk`. The file `outside`
+/// makes the agent start its process outside of its unit, where the keeper cannot kill it.
 const HOOKS: &str = r#"touch outside; cat >/usr/local/bin/hook <<'END'
 #!/bin/sh
 [ ! -e /root/$1.$2 ] || { touch /root/$1.reached; . /root/$1.$2; }
@@ -92,6 +92,7 @@ fn inject_fault(
     let kills_keeper = keeper == Keeper::IsKilled;
     let is_start = file.ends_with(".start");
     let run = || {
+        // The move must go to n1 to run a start there, and away from n1 to run a stop.
         settle_on(cluster, if is_start { 2 } else { 1 })?;
         // The pause lets the keeper die in the middle of the action.
         cluster.run(1, &format!("rm -f *.reached; echo 'sleep 1; {script}' >{file}"))?;
@@ -104,6 +105,7 @@ fn inject_fault(
         match shown {
             // The next keeper interrupts the start, so there is nothing to report.
             Some(_) if kills_keeper && is_start => {}
+            // The report must come from the new keeper, so search the log of that process.
             Some(text) if kills_keeper => {
                 let logged =
                     format!("journalctl _PID=$(pgrep -fx .*/cman-services) | grep -F '{text}'");
@@ -135,8 +137,9 @@ fn a_failed_step_is_named_and_leaves_nothing() -> Result<()> {
         inject_fault(cluster, agent_stop_fails, Keeper::IsKilled)?;
         inject_fault(cluster, agent_start_hangs, Keeper::Survives)?;
 
-        // On n1 the agent now rejects its parameters whenever the disk is mounted, so no probe can
-        // find that out in advance. When the process dies on n2, the service tries n1, and returns.
+        // On n1 the agent now rejects its parameters, but only while the disk is mounted, so n1
+        // still looks like a good standby. The file `export.idle` keeps the agent from starting its
+        // process there. When the process dies on n2, the service tries n1, and returns.
         let wrong = "echo '! mountpoint -q /srv/db || fail 6 misspelt' | \
                      tee export.idle export.start export.stop export.monitor";
         cluster.run(1, wrong)?;

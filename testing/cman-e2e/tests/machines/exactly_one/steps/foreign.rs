@@ -16,7 +16,7 @@ use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
 const USES: [(&str, &str); 3] = [
     ("mount /shared-disk /mnt; exec sleep infinity", "is mounted on /mnt"),
     ("mount /shared-disk /mnt; cd /mnt; umount -l /mnt; exec sleep infinity", "in use by sleep"),
-    // This opens it as fsck does.
+    // An exclusive open, as by fsck. `$^F` keeps the descriptor open across `exec`.
     (
         r#"exec perl -MFcntl -e '$^F = 9; sysopen(D, "/shared-disk", O_RDWR | O_EXCL) or die;
             exec "sleep", "infinity"'"#,
@@ -44,8 +44,8 @@ chmod +x /usr/local/bin/mount"#;
 fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
     with_shared_disk(|cluster| {
         // The containers share one kernel, so a device that is busy on n1 would be busy on n2 too.
-        // So n2 gets its own device under the same name. Without `/run/systemd/container`, both
-        // keepers then act as on real machines.
+        // So n2 gets its own device under the same name. The keepers recognize a container by
+        // `/run/systemd/container`, so without that file they act as on real machines.
         let _twin = SharedDisk::attach_as(&cluster.machines, "twin")?;
         cluster.run(2, "ln -sf /dev/twin /shared-disk")?;
         cluster.prepare(SLOW_UNIT)?;
@@ -62,7 +62,7 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
             refuse_to_start_during_use(cluster, script, reason)?;
         }
 
-        // The standby removes a mount on the directory of the service itself.
+        // A mount on the service's own directory is different: the standby unmounts it.
         cluster.move_to("db", 1)?;
         cluster.run(2, "echo /shared-disk /srv/db ext4 noauto >>/etc/fstab && mount -m /srv/db")?;
         cluster.wait_until(2, "! mountpoint /srv/db && sed -i /shared-disk/d /etc/fstab")?;
@@ -72,8 +72,11 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
     })
 }
 
+/// While `script` uses the disk on n2, the service must not start on n1. It starts once the script
+/// is killed.
 fn refuse_to_start_during_use(cluster: &ServiceCluster, script: &str, reason: &str) -> Result<()> {
     cluster.cman("service stop db")?;
+    // `lives` is a command that succeeds while the process lives. Its output begins with the pid.
     let lives = start_process(cluster, 2, script)?;
     expect_words(&cluster.cman_fails("service start db")?, &["n2 uses its disk", reason])?;
     ensure!(!cluster.has_trace(1, "/srv/db"), "n1 has mounted the disk beside `{script}`");
@@ -91,7 +94,7 @@ fn stop_with_a_jail(cluster: &ServiceCluster) -> Result<()> {
 }
 
 /// The mount of `db` appears while the unit of another service starts. That service must not take
-/// the mount for its own, and so its stop completes (KP-06).
+/// the mount for its own. If it did, its stop would wait for an unmount that never comes (KP-06).
 fn ignore_the_mount_of_another_service(cluster: &ServiceCluster) -> Result<()> {
     cluster.cman("service set db --nodes n1")?;
     cluster.cman_fails("service add slow --unit slow --nodes n1 --timeout 1")?;

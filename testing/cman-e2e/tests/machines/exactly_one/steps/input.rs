@@ -6,7 +6,8 @@
 //!
 //! n1 and n2 run the services, and n3 gives the commands. The test agent `lab:daemon` runs a
 //! process with the name of its parameter `program`. Each of its actions also runs the *hook*
-//! `/root/PROGRAM.ACTION`, if a test has created that file.
+//! `/root/PROGRAM.ACTION`, if a test has created that file. In a hook, `fail STATUS REASON` lets
+//! the action fail.
 
 use super::with_shared_disk;
 use crate::exactly_one::service_cluster::{OPERATOR, PAIR, ServiceCluster};
@@ -69,10 +70,10 @@ fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
             expect_refusal(cluster, &format!("add db {options}"), reason)?;
         }
 
-        for (before, after, reason) in IN_USE {
-            cluster.run(2, before)?;
+        for (begin_use, end_use, reason) in IN_USE {
+            cluster.run(2, begin_use)?;
             expect_refusal(cluster, "add db --mount /shared-disk:/srv/db", reason)?;
-            cluster.run(2, after)?;
+            cluster.run(2, end_use)?;
         }
 
         // A refused command does not disturb a running service.
@@ -90,8 +91,9 @@ fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
     })
 }
 
-/// Adds a service with an awkward agent, and then tries to replace that agent. Its `validate-all`
-/// fails on n2, and it leaves a process that writes to standard error after the start.
+/// Adds a service with an awkward agent, and then tries to replace that agent. The agent's
+/// `validate-all` fails on n2, so that action is switched off. The agent also leaves a process that
+/// writes to standard error after the start, and must survive that.
 fn change_an_agent(cluster: &ServiceCluster) -> Result<()> {
     let hooks = "echo '(sleep 1; echo warning >&2; touch /root/survived) &' >odd.start
         echo 'sleep 1' >odd.stop; echo 'fail 1 mistyped' >bad.start";
@@ -99,8 +101,8 @@ fn change_an_agent(cluster: &ServiceCluster) -> Result<()> {
     cluster.add("web", "--agent 'lab:daemon program=odd cman_validate=off'")?;
     cluster.wait_until(1, "test -e survived")?;
 
-    // The process `volume` runs only on n1, as a part of `db`. It is found although the secret
-    // parameter is not sent to the nodes for the check.
+    // The process `volume` already runs on n1, as a part of `db`, so another service may not claim
+    // it. The nodes notice that although they check the agent without its secret parameter.
     expect_refusal(
         cluster,
         "set web --agent 'lab:daemon program=volume password=x'",
@@ -145,5 +147,6 @@ fn add_unusual_service(cluster: &ServiceCluster) -> Result<()> {
     let public = "journalctl -o verbose; systemctl show 'cman-service-*'; cman lock list; \
                   ps -eww -o args; \
                   runuser -u nobody -- grep -rs -D skip . /run/cman /run/systemd/system";
+    // The brackets keep `grep` from finding its own command line.
     cluster.run(1, &format!("! {{ {public}; }} | grep 'hus[h]'"))
 }

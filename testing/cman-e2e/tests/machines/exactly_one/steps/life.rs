@@ -69,7 +69,9 @@ fn steps_have_one_holder_all_their_life() -> Result<()> {
         let printed = cluster.add("db", STEPS)?;
         expect_words(&printed, &["consists of mount /srv/db, database.service, agent daemon."])?;
         let inheritor_lives = start_process(cluster, 1, "exec unshare -m sleep infinity")?;
-        move_with_users(cluster, &[&MOUNT_USERS, &[]])?;
+        let to_n2: &[&str] = &MOUNT_USERS;
+        let back_without_users: &[&str] = &[];
+        move_with_users(cluster, &[to_n2, back_without_users])?;
         cluster.run(1, &format!("{covered_lives} && {inheritor_lives}"))?;
 
         restart_and_start_by_hand(cluster)?;
@@ -86,6 +88,7 @@ fn steps_have_one_holder_all_their_life() -> Result<()> {
 fn fifty_moves_never_leave_two_mounts() -> Result<()> {
     with_shared_disk(|cluster| {
         cluster.add("db", STEPS)?;
+        // 25 moves with one process each, and then 25 without any.
         let users = MOUNT_USERS.chunks(1).cycle().take(25).chain([&[][..]; 25]);
         move_with_users(cluster, &Vec::from_iter(users))
     })
@@ -111,8 +114,8 @@ fn move_with_users(cluster: &ServiceCluster, moves: &[&[&str]]) -> Result<()> {
     Ok(())
 }
 
-/// Neither a restart on the holder nor a start on the standby moves the service. Its fencing token
-/// would change if the holder gave up the lock.
+/// Neither a restart on the holder nor a start on the standby moves the service. The holder has a
+/// cluster-wide lock for it, whose token would change if the holder gave the lock up.
 fn restart_and_start_by_hand(cluster: &ServiceCluster) -> Result<()> {
     let token = || cluster.machines.run(1, "grep TOKEN /run/cman/services/db");
     let before = token()?;
@@ -128,6 +131,7 @@ fn restart_and_start_by_hand(cluster: &ServiceCluster) -> Result<()> {
     cluster.wait_until(2, "! mountpoint /srv/db")?;
     cluster.wait_for_standby("db")?;
     ensure!(token()? == before, "the service has given up its lock");
+    // The test itself has made both nodes have the mount.
     cluster.forget_overlap("/srv/db");
     Ok(())
 }
@@ -136,7 +140,7 @@ fn restart_and_start_by_hand(cluster: &ServiceCluster) -> Result<()> {
 /// also stops the agent after it, and starts only the unit again. The end of the maintenance starts
 /// the agent, and leaves the mount and its user alone.
 fn restart_in_a_maintenance(cluster: &ServiceCluster) -> Result<()> {
-    let user = start_process(cluster, 1, MOUNT_USERS[0])?;
+    let user_lives = start_process(cluster, 1, MOUNT_USERS[0])?;
     cluster.cman("--yes maintenance begin --service db")?;
     cluster.run(1, "systemctl stop database && systemctl daemon-reload")?;
     cluster.wait_until_listed("db", ".*database.service")?;
@@ -154,7 +158,8 @@ fn restart_in_a_maintenance(cluster: &ServiceCluster) -> Result<()> {
         cluster.expect_only_on(1, TRACES)?;
         cluster.wait_for_standby("db")
     })?;
-    cluster.run(1, &user)
+    // The process in the mount still lives.
+    cluster.run(1, &user_lives)
 }
 
 /// The unit cannot start while the administrator has unmounted its disk.
@@ -213,6 +218,7 @@ fn change_and_remove(cluster: &ServiceCluster) -> Result<()> {
 #[ignore = "takes a minute"]
 fn a_wrapper_and_a_socket_keep_their_places_at_a_shutdown() -> Result<()> {
     with_shared_disk(|cluster| {
+        // `plain` and `unit` are shell functions that create a dummy service and a unit file.
         cluster.prepare(
             "plain door; unit door.socket [Socket] ListenStream=/var/lib/postgresql/door",
         )?;
@@ -233,6 +239,7 @@ fn a_wrapper_and_a_socket_keep_their_places_at_a_shutdown() -> Result<()> {
         cluster.machines.boot(&[1])?;
         cluster.move_to("db", 1)?;
 
+        // The shutdown has stopped the mount, which is step 1, and the socket is back on it.
         cluster
             .run(1, "journalctl | grep 'Stopped.*Step 1' && test -S /var/lib/postgresql/door")?;
         cluster.machines.run_on(&PAIR, "! journalctl | grep -e 'ordering cycle' -e 'db: ends'")?;
@@ -244,6 +251,7 @@ fn a_wrapper_and_a_socket_keep_their_places_at_a_shutdown() -> Result<()> {
 #[ignore = "measures times, so it needs a quiet machine"]
 fn three_empty_steps_cost_less_than_a_second() -> Result<()> {
     with_shared_disk(|cluster| {
+        // `plain NAME` creates a unit whose process only sleeps. The agent `Dummy` does nothing.
         cluster.prepare("plain alone; plain listed")?;
         cluster.add("alone", "--unit alone")?;
         let agents = ["a", "b", "c"].map(|name| format!("--agent 'Dummy fake={name}'")).join(" ");

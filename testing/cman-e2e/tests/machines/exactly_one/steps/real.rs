@@ -56,6 +56,7 @@ const SERVICES: &[Service] = &[
         name: "job",
         disks: &["job"],
         format: "mkfs.xfs -q",
+        // This installs `sleep` under the name `worker`.
         prepare: "idler worker",
         steps: "--agent 'anything binfile=/usr/local/bin/worker cmdline_options=infinity \
                 workdir=/srv/job'",
@@ -109,7 +110,8 @@ impl Service {
 
     fn add(&self, cluster: &ServiceCluster) -> Result<()> {
         let Self { name: service, disks, steps, .. } = self;
-        // For a btrfs, the kernel then lists another disk than the one that was mounted.
+        // The kernel lists a btrfs under its first disk. Mounting the last one tests that cman
+        // still recognizes the mount.
         let disk = disks.last().context("no disk")?;
         cluster.add(service, &format!("--mount /dev/{disk}:/srv/{service} {steps}")).map(drop)
     }
@@ -195,7 +197,8 @@ fn luns_keep_their_serial_numbers(cluster: &ServiceCluster) -> Result<()> {
 /// guard rightly lets the watchdog reset it, which the test has to carry out.
 fn await_stop_or_reset(cluster: &ServiceCluster, node: usize) -> Result<()> {
     cluster.machines.wait("the node stops its services", LONG_TIMEOUT, || {
-        // The guard may decide just before the last stop ends, so it is asked afterwards.
+        // The guard has a file for each service that still runs. It may decide on a reset just
+        // before the last stop ends, so check for a reset after checking for the stop.
         let has_stopped = cluster.run(node, "! ls /run/cman-guard/programs/service-*").is_ok();
         if cluster.run(node, &format!("journalctl --sync; {IS_RESET}")).is_ok() {
             return cluster.machines.act_as_watchdog(node).map(|()| true);

@@ -15,7 +15,8 @@ const MAKE_BTRFS: &str = "mkfs.btrfs -qf /dev/one /dev/two
     mount -o device=/dev/one,device=/dev/two /dev/one /mnt
     btrfs subvolume create /mnt/data && umount /mnt";
 
-/// The kernel lists the first device of the file system, so the step names the second one.
+/// The kernel lists this mount under `/dev/one`. The step names `/dev/two`, so that cman cannot
+/// recognize the mount by the name of its device.
 const BTRFS_MOUNT: &str = "/dev/two:/srv/db:btrfs:device=/dev/one,subvol=data";
 
 /// A process that keeps a file of the service open through a detached mount. Only the device number
@@ -71,6 +72,7 @@ fn move_a_btrfs_with_two_devices(cluster: &ServiceCluster) -> Result<()> {
     cluster.cman("service stop db")?;
     ensure!(!cluster.has_trace(2, "/srv/db"), "the file system has outlived its service");
 
+    // A stopped service still owns its file system, and the data has survived all of this.
     cluster.cman("service set db --mount /dev/spare:/srv/db:btrfs:device=/dev/one,subvol=data")?;
     let second = cluster.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
     expect_words(&second, &["has the same btrfs as /dev/spare, which the service db mounts"])?;

@@ -49,6 +49,7 @@ fn repair_files(cluster: &ServiceCluster) -> Result<()> {
     // The file `loaded` only caches that systemd has read the units, so it need not return.
     let list = format!("find {FILES} ! -name loaded -printf '%p %m %l\\n' 2>/dev/null | sort");
     cluster.expect_undisturbed(1, "database", || {
+        // The files are deleted twice: without a reload of systemd, and with one.
         for reload in ["true", "systemctl daemon-reload"] {
             cluster.machines.run_on(&PAIR, &format!("{list} >before; rm -rf {FILES}; {reload}"))?;
             for node in PAIR {
@@ -58,7 +59,7 @@ fn repair_files(cluster: &ServiceCluster) -> Result<()> {
         Ok(())
     })?;
 
-    // The restored drop-in again keeps the unit from starting on the standby.
+    // The restored drop-in, `zz-cman.conf`, again keeps the unit from starting on the standby.
     cluster.wait_until(2, "systemctl show -p DropInPaths database | grep zz-cman")?;
     cluster.run(2, "systemctl start database && ! pgrep -x database")?;
 
