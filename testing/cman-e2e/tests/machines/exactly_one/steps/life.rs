@@ -242,7 +242,9 @@ fn a_wrapper_and_a_socket_keep_their_places_at_a_shutdown() -> Result<()> {
         // The shutdown has stopped the mount, which is step 1, and the socket is back on it.
         cluster
             .run(1, "journalctl | grep 'Stopped.*Step 1' && test -S /var/lib/postgresql/door")?;
-        cluster.machines.run_on(&PAIR, "! journalctl | grep -e 'ordering cycle' -e 'db: ends'")?;
+        cluster
+            .machines
+            .run_on(&PAIR, "! journalctl | grep -e 'ordering cycle' -e 'db: terminating'")?;
         cluster.expect_only_on(1, traces)
     })
 }
