@@ -1,8 +1,8 @@
 //! The states from which the model explores a view change. In each of them a view has formed, two
 //! messages are in transit, and the view is about to change.
 //!
-//! `TOKEN` is the time after which a silent member
-//! counts as dead. `world.send(sender, content)` sends a message of one byte, which is 1 or 2.
+//! `TOKEN` is the time after which a silent member counts as dead. `world.send(sender, content)`
+//! sends a message of one byte, which is 1 or 2.
 
 use cman_wire::Frame;
 use core::{fmt, time::Duration};

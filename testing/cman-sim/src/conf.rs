@@ -25,7 +25,7 @@ impl Cluster {
         let parsed = cman_config::parse(FILE_NAME, text.as_bytes())?;
         let config = parsed.config.clone();
         let (_, two_node) = config.quorum_rule();
-        // A witness is a quorum device on a shared disk. It has one vote, which is not a part of
+        // A witness is a tie-breaker on shared storage. It has one vote, which is not a part of
         // the expected votes, so `device_configured` is false with a witness.
         let witness_votes = config.witness.is_some().into();
         Ok(Self {

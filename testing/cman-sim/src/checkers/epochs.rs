@@ -1,5 +1,6 @@
 //! Checks that the epochs of the views that a node installs only grow, even across restarts
 //! (INV-VIEWS).
+//!
 //! The *epoch* is the number of a view. Clients identify a view only by its epoch and the node id
 //! of its coordinator, so a running node must never use an epoch twice. To remember its epochs
 //! across a restart, a node stores an upper bound for them, the *ceiling*. It may start with a

@@ -1,4 +1,5 @@
 //! Checks that a node does not blame others for its own stall.
+//!
 //! A node is *stalled* while its daemon does not get to run. It then hears nothing, so all other
 //! members seem silent when it resumes. It must wait for two heartbeats before it evicts any of
 //! them for their silence.

@@ -64,7 +64,7 @@ fn scenario((name, nodes, fencing, case): (&str, usize, FenceKind, Case)) -> Opt
 fn has_defaults(cluster: &Cluster) -> bool {
     let Some(parsed) = cluster.parsed() else { return false };
 
-    // By default, a lost node is fenced at once, and the delay after a join is three minutes.
+    // After `cman init`, a lost node is fenced at once, and the delay after a join is 180 s.
     let has_default_delays = parsed.fencing.automatic.is_some_and(|delays| {
         delays.after_loss.as_secs() == 0 && delays.after_join.as_secs() == 180
     });

@@ -1,5 +1,6 @@
 //! Checks that the events that one client receives in a process group are consistent (G-04 to
 //! G-06).
+//!
 //! A *process group* is a set of client processes on any nodes that exchange messages. The first
 //! event must report the client's own join. Each later change of the members must say exactly who
 //! has left and who has joined. Messages must come from members, and the messages of each sender

@@ -1,5 +1,6 @@
 //! The connection between the two copies of a simulated DRBD resource: how it is made and lost, and
 //! how a copy catches up afterwards.
+//!
 //! A *side* is DRBD on one of the two machines, and the *primary* is the side that may write. A
 //! side that continues without its peer begins a new *generation* of the data. When the two connect
 //! again, its data is copied to the other side. If both have a generation of their own, that is a
