@@ -217,7 +217,7 @@ fn rename_own_devices(draft: &mut Draft<'_>, root: Node<'_, '_>, node: &str, new
     for &(element, name) in &named_elements {
         let Some(agent) = name.strip_suffix(&format!("-{node}")) else { continue };
         let new_name = format!("{agent}-{new_node}");
-        // A name that another device or method already has is not taken.
+        // The old name stays if another device or method already has the new one.
         if named_elements.iter().all(|&(_, used)| used != new_name) {
             draft.set(element, "name", new_name);
         }

@@ -59,8 +59,7 @@
 //!    | those members are | stored *fenced* and *left* | stored promises of guards |
 //!    |---|---|---|
 //!    | a majority by themselves | trusted | trusted |
-//!    | a majority with the witness, which cannot have voted for an absent node | trusted | trusted
-//!    |
+//!    | a majority with the witness, if no absent node can have had its vote | trusted | trusted |
 //!    | a majority with the witness in any other case | erased | trusted |
 //!    | not a majority, but the other nodes cannot have had quorum alone | erased | trusted |
 //!    | none of these | erased | erased |

@@ -94,8 +94,8 @@ impl Engine {
         // Suppose that the hub n1 gives up its view, and becomes a candidate. The heartbeats of
         // that view go on for a while, so n1 is still a hub and still has quorum. Its hello makes
         // n2 a candidate too, and n2 may propose a view before n1's next hello. n2 includes n1 only
-        // if it is listed as heard, but it has sent no hello yet. So n1 also lists the members
-        // whose heartbeat replies arrive.
+        // if n1's hello lists n2 as heard, but n2 has sent no hello yet. So n1 also lists the
+        // members whose heartbeat replies arrive.
         if self.is_candidate()
             && self.is_quorate(now)
             && let Some(hub) = self.hub()

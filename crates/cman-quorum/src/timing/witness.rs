@@ -20,11 +20,11 @@ impl Timing {
     /// The longest lease that may depend on the witness's vote. `is_for_majority` says whether the
     /// nodes that the record names are a majority even without that vote.
     ///
-    /// A configured tolerance makes leases long. While both
-    /// nodes of a pair are members, they give each other these long leases without the witness. The
-    /// record that names both therefore has to support only short leases, and has a short hold.
-    /// That matters when n2 dies. n1 has already waited for the tolerance before it declares n2
-    /// dead, and a long hold would make it wait for the tolerance a second time (W-21).
+    /// A configured tolerance makes leases long. While both nodes of a pair are members, they give
+    /// each other these long leases without the witness. The record that names both therefore has
+    /// to support only short leases, and has a short hold. That matters when n2 dies. n1 has
+    /// already waited for the tolerance before it declares n2 dead, and a long hold would make it
+    /// wait for the tolerance a second time (W-21).
     #[must_use]
     pub fn witness_lease(&self, is_for_majority: bool) -> Duration {
         if is_for_majority && self.follows_tolerance() { self.base_lease() } else { self.lease }

@@ -148,10 +148,10 @@ impl ReplicatedState {
             // An absent node may be writing: the witness may have voted for it, or an operator may
             // have declared it off without fencing it. So `Trust::All` is not justified.
             //
-            // But a member that has lost its memory cannot
-            // have been in a quorum without one of the `complete` members, so it has forgotten
-            // nothing that only it saw. Unlike with `Trust::Nothing`, the nodes that the running
-            // daemons have as off therefore need not be fenced again.
+            // But a member that has lost its memory cannot have been in a quorum without one of the
+            // `complete` members, so it has forgotten nothing that only it saw. Unlike with
+            // `Trust::Nothing`, the nodes that the running daemons have as off therefore need not
+            // be fenced again.
             Trust::Guards
         } else {
             Trust::Nothing
