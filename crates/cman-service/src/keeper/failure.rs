@@ -251,7 +251,7 @@ impl Service {
         if self.awaits_storage() {
             return Recovery::Undecided;
         }
-        // The disk cannot be read, and there is a successor, or the holder would be waiting.
+        // The disk cannot be read. There is a successor, because otherwise the holder would wait.
         if self.storage.read_problem().is_some() {
             return Recovery::BackOff;
         }

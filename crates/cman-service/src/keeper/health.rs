@@ -87,8 +87,8 @@ struct AwaitedUnit {
 impl AwaitedUnit {
     /// The wait continues the `previous` one, unless the unit or its timeout has changed.
     fn new(now: Instant, unit: &ServiceUnit, state: &UnitState, previous: Option<Self>) -> Self {
-        // Only the units that cman generates for mounts and OCF agents have a `title`. They enforce
-        // a timeout themselves.
+        // Only the units that cman generates for mounts, OCF agents and DRBD resources have a
+        // `title`. They enforce a timeout themselves.
         let is_generated = unit.title.is_some();
         let has_timeout =
             state.activity == Activity::Activating && (state.has_start_timeout || is_generated);

@@ -38,8 +38,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The disks of a service. `steps` is the configured list of what the service starts, in order,
-    /// and its mounts come first. They are followed by the mounts among the systemd units in
+    /// The disks of a service. `steps` is the configured list of what the service starts, in order.
+    /// The result has the mounts among these steps, and then those among the systemd units in
     /// `observation`.
     pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
         let mut disks = Vec::new();

@@ -317,7 +317,7 @@ fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
     assert_eq!(missing.to_string(), note);
 
     // n1 runs `web`, and n2 lacks `db`. The cases differ in what n2 reports about `db`.
-    let with = |db| dependable(&[holding(1, TOKEN, ""), obstacle(2, note), db]);
+    let with = |db| dependable(&[holding(1, 5, ""), obstacle(2, note), db]);
 
     assert_eq!(with(of("db", candidate(2, Hindrance::Held(node(1))))), [1, 2]);
     assert_eq!(with(of("db", obstacle(2, "no carrier"))), [1]);
@@ -328,6 +328,6 @@ fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
 #[test]
 fn no_node_is_counted_on_while_none_is_ready() {
     let not_ready = HolderState::NotReady("status 1".to_owned()).to_string();
-    let holder = holding(1, TOKEN, &HolderState::Unhealthy(not_ready.clone()).to_string());
+    let holder = holding(1, 5, &HolderState::Unhealthy(not_ready.clone()).to_string());
     assert_eq!(dependable(&[holder, obstacle(2, &not_ready)]), [0_u32; 0]);
 }

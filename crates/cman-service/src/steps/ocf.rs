@@ -118,7 +118,7 @@ pub struct Metadata {
     /// and that must not keep all standbys from taking the service over (KP-35).
     pub mismatch: Option<String>,
     /// The parameters that the metadata mark as unique. Two steps with the same values for all of
-    /// them manage the same resource.
+    /// them may manage the same resource.
     unique: Vec<String>,
 }
 

@@ -82,8 +82,9 @@ pub fn unit_files(
     files
 }
 
-/// The sorted names of the units of a step that get a drop-in. These are the ones that cman
-/// *blocks* on nodes without the lock, which leaves out units that come and go at run time.
+/// The sorted names of the units of a step that get a drop-in or a generated file. These are the
+/// ones that cman *blocks* on nodes without the lock, which leaves out units that come and go at
+/// run time.
 fn managed_units(composition: &Composition, index: usize) -> Vec<&str> {
     let is_managed = |unit: &&ServiceUnit| unit.step == Some(index) && unit.is_blocked;
     let units = composition.units.iter().filter(is_managed);

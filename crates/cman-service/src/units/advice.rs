@@ -124,8 +124,8 @@ pub(super) fn remarks(family: &Family) -> Vec<Remark> {
 fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
     let remark = |text| vec![Remark::General(format!("{} {text}", unit.name))];
 
-    // An *engine client* only asks Docker to run a container. `remains` is `RemainAfterExit=yes`,
-    // so such a unit stays active without a process.
+    // An *engine client* only asks Docker to run a container. `remains` stands for
+    // `RemainAfterExit=yes`, with which a unit stays active without a process.
     if unit.is_engine_client() && unit.stop.is_empty() {
         remark("cannot end its container; give it `docker stop` as ExecStop=")
     } else if let Some(by) = launcher(unit) {

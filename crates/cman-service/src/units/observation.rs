@@ -60,9 +60,9 @@ pub struct UnitState {
     pub is_mounted: bool,
     /// The processes that keep it mounted after a stop, for operators.
     pub users: Vec<String>,
-    /// Only for a unit that cman generates to run a mount or an OCF agent: set until cman has
-    /// verified that this mount or agent has stopped. If the unit ends before that, the text is
-    /// reported as what is left of the service.
+    /// Only for a unit that cman generates to run a mount, an OCF agent or a DRBD resource: set
+    /// until cman has verified that this step has stopped. If the unit ends before that, the text
+    /// is reported as what is left of the service.
     pub remainder: Option<String>,
 }
 

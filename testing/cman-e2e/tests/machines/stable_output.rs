@@ -85,9 +85,9 @@ fn mask_classic_line(line: &str) -> String {
     if line.starts_with("Cluster Generation: ") || line.starts_with("Active subsystems: ") {
         return line.trim_end_matches(char::is_numeric).to_owned();
     }
-    // A row of `cman_tool nodes` has the id, a state of one letter, a number that identifies the
-    // start of the daemon, the time of joining, and the name. The digits between the state and the
-    // name are masked.
+    // A row of `cman_tool nodes` has the id, a state of one letter, the number of the membership in
+    // which the node has joined, the time of joining, and the name. The digits between the state
+    // and the name are masked.
     let id_and_state_width = 10;
     if let Some((id_and_state, rest)) = line.split_at_checked(id_and_state_width)
         && id_and_state.split_whitespace().nth(1).is_some_and(|state| state.len() == 1)

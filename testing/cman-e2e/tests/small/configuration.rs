@@ -253,8 +253,8 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     watched.cluster.lab_mut().partition(&[&majority, cut_off])?;
     watched.cluster.wait_formed(&majority, TIMEOUT)?;
 
-    // A node without quorum cannot bring a new version into force. It gets its old file back, which
-    // it would otherwise propose later.
+    // A node without quorum cannot bring a new version into force. It gets its old file back,
+    // because it would otherwise propose the new one later.
     let alone = watched.cluster.node(cut_off[0])?;
     alone.configure(&conf(5, 5))?;
     refused(alone.tool_command().args(["version", "-r"]), EXIT_ERROR, &["only with quorum"])?;

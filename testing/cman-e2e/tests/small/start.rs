@@ -317,7 +317,7 @@ fn a_start_whose_starter_is_killed_is_either_complete_or_undone() -> Result<()> 
     let fixture = Fixture::new()?;
     let node = fixture.cluster.node(1)?;
     let mut undone = 0;
-    // The daemon is frozen at nine moments of its start, which shows how far it has come.
+    // Each round freezes the daemon later in its start, and then looks how far it has come.
     for after_ms in [0, 1, 2, 5, 10, 20, 40, 80, 500] {
         let mut starter = fixture.command(&node.run_dir(), &[])?.stderr(Stdio::null()).spawn()?;
         let daemon = child_of(starter.id())?;

@@ -19,8 +19,8 @@ use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
 
 #[test]
 fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
-    // The *feature level* says which features a cluster may use. Level 4 has no such setting, so
-    // there the tolerance follows from the default timeouts.
+    // The *feature level* says which features a cluster may use. Level 4 has no setting for the
+    // tolerance, so there it follows from the default timeouts.
     for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000), ("--feature-level 4", 720)]
     {
         let cluster = fresh_machines(1)?;

@@ -185,7 +185,8 @@ fn a_disk_that_was_outdated_does_not_get_its_confirmation_back() {
     assert!(!fixture.is_candidate());
 }
 
-/// A partner that asks for the lock now has been replaced, and its writes must stay frozen (DR-04).
+/// If the partner asks for the lock, this node has replaced it, so its writes must stay frozen
+/// (DR-04).
 #[test]
 fn the_node_that_runs_the_service_keeps_its_copy_lock() {
     let mut fixture = Fixture::confirmed_standby();

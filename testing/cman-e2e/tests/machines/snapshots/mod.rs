@@ -87,7 +87,7 @@ fn three_nodes_with_fence_devices() -> Result<()> {
     wait_for(&machines, 2, "cman log", "service web runs on n2")?;
     machines.cut_power(3)?;
     // n2 keeps n3 as a silent member for a while, and gets no acknowledgements from it. n2 must not
-    // conclude from that that n3 cannot write to its disk.
+    // conclude that n3 cannot write to its disk.
     machines.wait("n2 has removed n3", 2 * TIMEOUT, || {
         let status = machines.run(2, "cman status")?;
         ensure!(!status.contains("cannot write"), "a dead node is taken for a bad disk: {status}");
