@@ -23,7 +23,7 @@ use std::{fs, path::Path, thread, time::Duration};
 
 /// The time between SIGTERM and SIGKILL. An interactive shell ignores SIGTERM.
 const KILL_AFTER: Duration = Duration::from_secs(1);
-/// After this time the stop has failed, and the caller repeats it later.
+/// After this time the stop has failed, and cman repeats it later.
 const ATTEMPT_TIME: Duration = Duration::from_secs(5);
 /// The pause between two rounds starts at the minimum, and doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(10);

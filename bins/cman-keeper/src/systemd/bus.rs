@@ -79,10 +79,10 @@ fn context() -> Context {
 impl Bus {
     pub(super) fn open() -> Result<Self, Error> {
         let mut socket = BufReader::new(UnixStream::connect(SOCKET)?);
-        // No call is sent before that OK, because some versions
-        // of systemd overlook a message that they read together with BEGIN.
         // All three lines of the authentication are sent at once. systemd may answer the first with
-        // DATA, which is skipped, and then accepts the client with OK.
+        // DATA, which is skipped, and then accepts the client with OK. No call is sent before that
+        // OK, because some versions of systemd overlook a message that they read together with
+        // BEGIN.
         socket.get_mut().write_all(b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n")?;
         let mut lines = socket.by_ref().lines();
         let reply = lines.find(|line| !line.as_ref().is_ok_and(|text| text.starts_with("DATA")));

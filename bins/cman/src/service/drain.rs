@@ -42,7 +42,8 @@ struct HeldLocks {
 impl HeldLocks {
     fn read(daemon: &mut Connection, node: NodeId) -> Result<Self, Failure> {
         let mut held = daemon.locks()?;
-        // Only a granted lock has a token. The reserved names are those of services.
+        // Only a granted lock has a token. The reserved names are those of services, and cman's
+        // internal ones.
         held.retain(|lock| {
             lock.node == node && lock.token.is_some() && !lock.terms.name.is_reserved()
         });

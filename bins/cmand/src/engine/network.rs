@@ -153,8 +153,9 @@ impl Network {
         empty: &mut EmptySockets,
         mut each: impl FnMut(u8, Datagram<'_>),
     ) -> io::Result<Pending> {
-        // `Pending` says whether more datagrams may be waiting. All sockets are read in any case,
-        // and the first of them that fails or has more determines the result.
+        // `Pending` says whether more datagrams may be waiting. All sockets are read in any case.
+        // Among those of the first link, the first that fails or has more determines the result,
+        // unless a further link has more.
         let mut result = Ok(Pending::Nothing);
         for sockets in self.first_link_mut() {
             let received =

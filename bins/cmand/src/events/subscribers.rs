@@ -117,7 +117,7 @@ mod tests {
             assert!(received(&quick) == [event.clone()], "once, also after two subscriptions");
         }
 
-        assert!(published > 16, "a client may fall behind by 16 * 64 KiB = 1 MiB");
+        assert!(published > 16, "a client may fall behind by at least 16 * 64 KiB = 1 MiB");
         assert!(matches!(received(&slow)[..], [Message::Reply(_)]), "only the reason");
     }
 

@@ -88,8 +88,8 @@ pub(crate) async fn handle(
         CorosyncRequest::WitnessAsk => return witness::question(context).await,
         CorosyncRequest::WitnessRegister => return witness::register(context).await,
         CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
-            // This request has no further terms: the vote counts at once, and only while it is
-            // renewed.
+            // This request has no further terms: a new vote counts after the usual wait, and only
+            // while it is renewed.
             let clear_at_ns = 0;
             let is_sole = false;
             return witness::vote(context, ring.into(), confirmed_at_ns, clear_at_ns, is_sole)

@@ -67,8 +67,7 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{name:<32} {votes:3}  {id:3}    {fence}");
         if args.verbose {
-            // The verbose lines omit the attributes that have a column. `altname` is the node's
-            // name on a second network.
+            // `altname` is the node's name on a second network.
             if let Some(altname) = child(node, "altname") {
                 let others = properties(altname, &[]);
                 let _ = writeln!(text, " altname name={}{others}", printable(altname, "name"));

@@ -10,7 +10,7 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 
 /// `cman_tool version`. With `reload`, it makes all members switch to the configuration file of
-/// this node, which must have that version; 0 accepts any newer one.
+/// this node, which must have at least that version; 0 accepts any newer one.
 pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
     if let Some(version) = reload {
         let mut daemon = common.connect_admin()?;
