@@ -94,8 +94,9 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
     let expected = watchdog.resets_after();
     // A guard counts on having this long to stop its programs, so a reset must not come sooner.
     let earliest = Guard::gives_up_after(watchdog.timeout());
-    // The other nodes wait this long, in addition to the time that programs get to stop.
+    // This test stops no programs, so they need no time.
     let stop_time = Duration::ZERO;
+    // The other nodes count on a reset within this time, so it must not come later.
     let latest = Guard::resets_within(stop_time, expected);
     writeln!(file, "{}\n{}", earliest.as_millis(), latest.as_millis())?;
     message(&format!(

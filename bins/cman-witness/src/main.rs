@@ -61,6 +61,8 @@ enum Job {
     /// Test a store from this node, begin a log there, and print the settings as JSON
     #[command(hide = true)]
     Prepare(Prepare),
+    // For an operator who declares that all absent nodes are off: this node and the other members
+    // of its cluster take the witness's vote, even if the last record does not name them (W-08).
     /// Write a record for the members of this node
     #[command(hide = true)]
     Take,

@@ -1,4 +1,4 @@
-//! Cuts out the line of a file that a message shows below a problem.
+//! Cuts out the line of an XML configuration file that a message shows below a problem.
 
 use crate::{secrets::hidden, text::printable};
 
@@ -7,8 +7,8 @@ const WIDTH_MAX: usize = 96;
 /// The number of characters that are shown before the problem, if a line has to be shortened.
 const LEAD: usize = 40;
 
-/// A line of the file, shortened around the problem, and which part of it to underline. Empty for
-/// the file as a whole.
+/// A line of the file, shortened around the problem, and which part of it to underline. The excerpt
+/// is empty if the problem concerns the whole file, and no particular line.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Excerpt {
     pub(crate) text: String,
@@ -44,18 +44,19 @@ impl Excerpt {
 /// Returns the part of a line that follows `skipped` characters, with its secrets hidden, and
 /// whether the line continues after that part.
 ///
-/// A secret value may begin before the part, so the search for secrets starts at the enclosing tag.
-/// It does not start at the beginning of the line, because a line can be very long.
+/// A secret is the value of an XML attribute, and may begin before the part. So the search for
+/// secrets starts at the `<` of the enclosing tag. It does not start at the beginning of the line,
+/// because a line can be very long.
 fn piece(line: &str, skipped: usize) -> (String, bool) {
-    let start = offset(line, skipped);
-    let (before, rest) = line.split_at_checked(start).unwrap_or((line, ""));
-    let end = offset(rest, WIDTH_MAX);
+    let start_byte = offset(line, skipped);
+    let (before, rest) = line.split_at_checked(start_byte).unwrap_or((line, ""));
+    let piece_bytes = offset(rest, WIDTH_MAX);
 
-    let tag = before.rfind('<').unwrap_or(0);
-    let tag_and_piece = line.get(tag..start + end).unwrap_or_default();
+    let tag_byte = before.rfind('<').unwrap_or(0);
+    let tag_and_piece = line.get(tag_byte..start_byte + piece_bytes).unwrap_or_default();
     // Hiding keeps the number of characters, so the added beginning can be cut off again.
-    let added_chars = before.get(tag..).unwrap_or_default().chars().count();
-    (hidden(tag_and_piece).chars().skip(added_chars).collect(), end < rest.len())
+    let added_chars = before.get(tag_byte..).unwrap_or_default().chars().count();
+    (hidden(tag_and_piece).chars().skip(added_chars).collect(), piece_bytes < rest.len())
 }
 
 /// Returns the byte offset at which the first `count` characters end.

@@ -12,10 +12,11 @@ use cman_service::reports::{self, Report};
 use cman_types::{NodeSet, holder_state::HolderState};
 use core::time::Duration;
 
-/// The node stops waiting after this long without progress, such as a change of the members. The
-/// wait needs a limit, because another node unmounts GFS2 only if it is shutting down too.
+/// The limit of a wait without progress, such as a change of the members. The wait needs a limit,
+/// because another node unmounts GFS2 only if it is shutting down too.
 pub const WAIT_MAX: Duration = Duration::from_secs(100);
-/// The limit of the whole wait, even while a service is stopping. A large database needs minutes.
+/// The limit of the whole wait, with or without progress. It is longer than [`WAIT_MAX`], because a
+/// large database needs minutes to stop.
 pub const WAIT_FOR_STOP_MAX: Duration = Duration::from_secs(600);
 /// How long a silent member has to answer again, and a new vote to begin to count, before the node
 /// concludes that the quorum will end. Concluding that too soon would stop services without need.
@@ -47,11 +48,12 @@ pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
 
     let has_notice = status.departures.begun.contains(own);
     // The notice is not delivered while the coordinator, the node that leads the members, is dead.
-    // With the long timeouts of a maintenance, a dead node stays a member for minutes. That delay
-    // does not count as a lack of progress.
+    // With the long timeouts of a maintenance, a dead node stays a member for minutes.
     let is_notice_delayed = !has_notice && !facts.waits.silent_members().is_empty();
     // `stable_for` is the time since the members last changed.
     let without_progress = waited.min(status.patience.stable_for);
+    // The node gives up after `WAIT_MAX`, unless it has a reason to wait longer: another node is
+    // still stopping a service, or the notice is delayed.
     let has_stalled =
         without_progress >= WAIT_MAX && !units_of_others().any(is_stopping) && !is_notice_delayed;
     let has_timed_out = has_stalled || waited >= WAIT_FOR_STOP_MAX;
@@ -64,6 +66,7 @@ pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
     } else if !has_notice {
         LastStep::AwaitOwnNotice
     } else if facts.have_quorum(&facts.remaining()) {
+        // The members that stay and are responding keep their quorum without this node.
         LastStep::Leave
     } else if waited < WAIT_FOR_VOTES_MAX && may_gain_votes(facts) {
         LastStep::AwaitVotes
@@ -82,13 +85,16 @@ fn has_unit(report: Report<'_>) -> bool {
         }
 }
 
-/// Whether a member that stays is silent, or waits for a vote to count: its own, or that of the
-/// tie-breaker (the *arbiter*).
+/// Whether the members that stay may soon have more votes. One of them may be silent and answer
+/// again. Or it may have a new vote, which counts only after a delay: its own vote, or the one that
+/// the tie-breaker (the *arbiter*) gives it.
 fn may_gain_votes(facts: &DepartureFacts<'_>) -> bool {
     let has_new_vote = |node| {
         facts.waits.delays_own_vote(node)
             || facts.with_device_vote.contains(node) && facts.waits.delays_arbiter(node)
     };
+    // `staying` are the other members that are not leaving, and `remaining` are those of them that
+    // respond. So the two differ if one is silent.
     let staying = facts.staying();
     staying != facts.remaining() || staying.iter().any(has_new_vote)
 }

@@ -32,7 +32,7 @@ messages! {
     pub enum Reply {
         /// A part of the configuration in force.
         Configuration(chunk: FileChunk) = kind::REPLY | kind::CONFIGURATION,
-        /// The quorum device.
+        /// The state of the quorum device, a voter that is not a node.
         Device(device: DeviceStatus) = kind::REPLY | kind::DEVICE_GET,
         /// The problems, and what the members depend on.
         Diagnosis(diagnosis: Box<Diagnosis>) = kind::REPLY | kind::DIAGNOSIS,
@@ -44,17 +44,17 @@ messages! {
         Fence(fence: FenceStatus) = kind::REPLY | kind::FENCE_GET,
         /// The nodes that have to be fenced, in ascending order.
         FenceOpen(open: Vec<OpenFencing>) = kind::REPLY | kind::FENCE_OPEN,
-        /// The state of fencing.
+        /// Which absent nodes are fenced, and which still have to be.
         FenceState(status: FencingStatus) = kind::REPLY | kind::FENCE_STATE,
         /// A part of the list of groups, in ascending order of their names.
         GroupList(chunk: GroupListChunk) = kind::REPLY | kind::GROUP_LIST,
         /// The members of a group in ascending order.
         GroupMembers(members: Vec<Process>) = kind::REPLY | kind::GROUP_MEMBERS,
-        /// Yes or no.
+        /// The answer to any request that asks a yes-or-no question.
         Is(yes: bool) = kind::IS,
-        /// The value of a key.
+        /// The value of a key in the key map, the daemon's equivalent of corosync's `cmap`.
         Key(value: KeyValue) = kind::REPLY | kind::KEY_GET,
-        /// A key, without its value.
+        /// The next key in a listing of the key map, without its value.
         KeyEntry(entry: KeyEntry) = kind::REPLY | kind::KEY_NEXT,
         /// A part of the list of requests for locks.
         LockList(chunk: LockListChunk) = kind::REPLY | kind::LOCK_LIST,
@@ -68,7 +68,7 @@ messages! {
         NetworkPaths(paths: NetworkPathsReply) = kind::REPLY | kind::NETWORK_PATHS,
         /// All configured nodes.
         Nodes(nodes: NodesReply) = kind::REPLY | kind::NODES,
-        /// A part of the flight recorder.
+        /// A part of the flight recorder, the daemon's recording of its recent inputs.
         Recorder(chunk: FileChunk) = kind::REPLY | kind::RECORDER,
         /// The releases of the members that have announced theirs, ascending by node.
         Releases(releases: Vec<NodeRelease>) = kind::REPLY | kind::RELEASES,
@@ -78,7 +78,7 @@ messages! {
         Services(services: Vec<ServiceStatus>) = kind::REPLY | kind::SERVICES,
         /// The state of this node and its cluster.
         Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
-        /// Versions.
+        /// The release of the daemon, and the versions of its configuration and wire protocol.
         Version(version: VersionReply) = kind::REPLY | kind::VERSION,
         /// The members for which this node needs the vote of the witness, a quorum device on shared
         /// storage.
@@ -125,7 +125,7 @@ pub struct LogsChunk {
 /// The beginning of the events that one member remembers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberEvents {
-    /// The member.
+    /// The member whose events follow.
     #[serde(with = "ids::node")]
     pub node: NodeId,
     /// Whether it sent its events in time. Otherwise none follow.

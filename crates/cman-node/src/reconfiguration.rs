@@ -47,6 +47,8 @@ impl Node {
             return Err(format!("version {version} is not in force any more"));
         }
 
+        // The engine keeps an encrypted copy of the configuration to send to other nodes. That copy
+        // may still be encrypted with one of the keys that are retired here.
         self.engine.set_config_content(content);
         self.session_layer.retire_keys();
         // The members may still switch to an accepted configuration, so its key has to stay.
@@ -62,8 +64,11 @@ impl Node {
         let Some(config) = next else { return };
         let before = mem::replace(&mut self.setup.config, config);
 
-        // These need the old configuration for comparison. The first two concern the vote of the
-        // witness, a tie-breaker on shared storage.
+        // These three calls compare the new configuration with the old one. The first two concern
+        // the witness, a tie-breaker on shared storage. Its *sole vote*, which this node keeps
+        // without asking again, ends if the witness or the timeouts change. Its *hold*, the time
+        // that a node must wait before it takes the vote over, shrinks with shorter timeouts, but
+        // only after a delay.
         self.review_sole_vote(now, &before);
         self.note_shorter_hold(now, &before);
         self.inherit_addresses(&before);
@@ -111,6 +116,9 @@ impl Node {
     }
 
     /// Passes the configured timeouts to all parts but the engine, which has its own copy.
+    ///
+    /// `token` is how long a member may be silent before it counts as dead. `base_token` is the
+    /// same timeout before a maintenance or a configured tolerance for outages has lengthened it.
     pub(crate) fn apply_timing(&mut self) {
         let timing = self.setup.config.cluster.timing;
         self.replicated.set_tokens(timing.base_token, timing.token);

@@ -31,6 +31,9 @@ const FRESH_FOR: Duration = BUSY_PROBE_INTERVAL.saturating_mul(8);
 const CONFIRMED_TRIES_PER_DOUBLING: u32 = 4;
 
 /// The round trips that this member has measured, and the waits that follow from them.
+///
+/// A method that returns a wait is named after what is awaited or delayed. For example, `order`
+/// returns the wait for an order record, and `forward` the wait before forwarding.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Waits {
     setup: Setup,
@@ -215,18 +218,18 @@ impl Waits {
     }
 
     /// How long to wait for the units that `member` is asked for, after `tries` earlier requests
-    /// (R-51o). The wait doubles in case the round trip has grown. If a recent probe shows that it
-    /// has not, the silence means loss, and the wait grows more slowly.
+    /// (R-51o). The wait doubles, up to `doubling_limit`, in case the round trip has grown. If a
+    /// recent probe shows that it has not, the silence means loss, and the wait grows more slowly.
     pub(crate) fn units(
         &self,
         now: Instant,
         member: u16,
         tries: u32,
-        longest: Duration,
+        doubling_limit: Duration,
     ) -> Duration {
         let is_confirmed = self.fresh_round_trip(now, member).is_some();
         let doublings = if is_confirmed { tries / CONFIRMED_TRIES_PER_DOUBLING } else { tries };
-        wait_after(self.response(member), longest, doublings)
+        wait_after(self.response(member), doubling_limit, doublings)
     }
 
     /// How long to wait for the response to a first request (R-51o).
@@ -256,11 +259,13 @@ impl Waits {
     /// acknowledged (R-54o). `is_needed` tells whether a message or a sender is waiting for that
     /// report.
     pub(crate) fn stability(&self, is_needed: bool) -> Schedule {
-        // Two delays add up: that of the last member's acknowledgement, and that of the report.
-        // Both are longer if nothing is waiting.
+        // The report comes after two delays: the last member delays its acknowledgement, and the
+        // coordinator delays the report. Each takes one `ack_interval`, and up to `ack_delay_max`
+        // if nothing is waiting for the report.
         let shortest = self.setup.ack_interval() * 2;
         let slack = if is_needed { Duration::ZERO } else { self.setup.ack_delay_max() * 2 };
         let wait = self.capped(shortest + self.timeout(self.setup.coordinator) + slack);
+        // The cap may be below `shortest`, but the report cannot be expected any sooner.
         Schedule::doubling(wait.max(shortest))
     }
 

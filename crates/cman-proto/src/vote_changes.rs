@@ -30,17 +30,21 @@ impl Engine {
     /// normally within eight token timeouts.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
         let views_before = self.installed.count;
-        // If this is true, the administrator has asked for an ordinary change, which must not be
-        // carried out as a declaration later.
-        let eligible = self.is_eligible_without_witness() && self.awaited_members(now).is_empty();
+        // The state of the view at the time of the request tells what the administrator means. If
+        // the members have enough votes without the witness, it is an ordinary change, which must
+        // not be carried out as a declaration later. Otherwise, setting the expected votes is a
+        // *deliberate* declaration. The request stores this flag as `eligible`.
+        let is_ordinary =
+            self.is_eligible_without_witness() && self.awaited_members(now).is_empty();
 
         // A node that has lost quorum keeps its old view for a while, in case the silent members
         // return. A declaration says that they will not.
-        if !eligible && matches!(change, VoteChange::Expected { .. }) {
+        if !is_ordinary && matches!(change, VoteChange::Expected { .. }) {
             self.cancel_silence_wait(now);
         }
 
-        let wanted = Wanted::Votes(WantedVotes { ticket, change, views_before, eligible });
+        let wanted =
+            Wanted::Votes(WantedVotes { ticket, change, views_before, eligible: is_ordinary });
         self.request(now, wanted, now + self.vote_change_timeout());
         self.handle_timeout(now);
     }
@@ -87,7 +91,8 @@ impl Engine {
     ) -> Option<Result<(), VoteChangeError>> {
         // This node has lost quorum, and is still waiting for silent members to return.
         if !self.awaited_members(now).is_empty() {
-            // Only a deliberate declaration can still succeed.
+            // An ordinary change (`request.eligible`) fails. Only a deliberate declaration can
+            // still succeed.
             return match request.change {
                 _ if request.eligible => Some(Err(VoteChangeError::QuorumLost)),
                 VoteChange::Votes { .. } => Some(Err(VoteChangeError::NotQuorate)),
@@ -99,7 +104,7 @@ impl Engine {
             return self.view.is_none().then_some(Err(VoteChangeError::NoView));
         };
 
-        let eligible = self.votes.count.eligible;
+        let is_eligible_now = self.votes.count.eligible;
         let has_new_view = self.installed.count > request.views_before;
         let in_force = self.cfg.rules.is_in_force(agreement, request.change);
         if has_new_view && in_force {
@@ -112,7 +117,7 @@ impl Engine {
         match self.check_vote_change(now, agreement, request.change) {
             Err(error) => Some(Err(error)),
             // The votes are as requested already, so no ballot is needed.
-            Ok(()) if in_force && eligible => Some(Ok(())),
+            Ok(()) if in_force && is_eligible_now => Some(Ok(())),
             Ok(()) => has_timed_out.then_some(Err(VoteChangeError::NotInTime)),
         }
     }
@@ -128,7 +133,8 @@ impl Engine {
     }
 
     /// Refuses a change if the view is eligible only thanks to a quorum device. The members are not
-    /// a majority then, so the ballot would treat the change as a declaration.
+    /// a majority then, so the ballot would treat the change as a declaration. Switches of
+    /// the configuration use this check too.
     pub(crate) fn check_own_votes(&self, agreement: &VoteAgreement) -> Result<(), VoteChangeError> {
         if self.rests_on_witness() {
             let present = self.cfg.rules.evaluate(agreement, 0).present;
@@ -140,6 +146,9 @@ impl Engine {
         Ok(())
     }
 
+    /// Makes all checks for a requested change of votes. These include [`Self::check_own_votes`],
+    /// with one exception: members that rely on the witness may make a declaration. R-157 allows
+    /// that with no other quorum device.
     fn check_vote_change(
         &self,
         now: Instant,
@@ -148,9 +157,10 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         self.check_none_disallowed(now)?;
         let checked = self.cfg.rules.check_change(agreement, change);
-        // If the view relies on the witness, its members are no majority, and `check_change` passes
-        // only a change of the expected votes. That is accepted as a deliberate declaration,
-        // although `check_own_votes` would refuse it.
+        // Suppose that n1 has quorum with the witness, and n2 is lost for good. n1 is no majority,
+        // so `check_change` passes only a change of the expected votes, which is a declaration
+        // . It is no accident: `vote_change_outcome` fails a request that was made as an
+        // ordinary change.
         if checked.is_ok() && self.rests_on_witness() {
             return Ok(());
         }
@@ -246,8 +256,9 @@ impl Engine {
     /// which is what the nodes store about removed nodes and changed votes.
     ///
     /// An ordinary switch changes the vote state, and needs a majority of the nodes. Fewer members,
-    /// such as a survivor with the witness, may still switch if the absent nodes can safely keep
-    /// the old configuration (CF-13). Returns `false` whenever an ordinary switch is possible.
+    /// such as a survivor with the witness, may still switch if they leave the vote state alone
+    /// (CF-13). So this is true if the absent nodes can safely keep the old configuration
+    /// (`may_coexist_with`), and an ordinary switch would be refused (`check_switch`).
     pub(crate) fn keeps_vote_state(&self, next: &ClusterConfig) -> bool {
         self.cfg.may_coexist_with(next, self.has_foreign_device())
             && self.cfg.rules.check_switch(&next.rules, &self.votes.agreement).is_err()

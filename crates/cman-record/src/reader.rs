@@ -25,10 +25,8 @@ const HEAD: usize = <Head as Field<'_>>::SIZE_MIN;
 /// Why a recording cannot be read to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The file is not a recording.
     #[error("this is not a recording of cmand: it does not begin with CMANREC")]
     Foreign,
-    /// The recording has another format.
     #[error(
         "this recording has format {found}, this program reads format {}: use the simulator of \
          the release that recorded it",
@@ -38,7 +36,6 @@ pub enum ReadError {
         /// The digit of the format.
         found: char,
     },
-    /// The recording ends within a chunk.
     #[error(
         "the recording is cut off: it ends at byte {end}, in the middle of the chunk that begins \
          at byte {begin}"
@@ -49,7 +46,6 @@ pub enum ReadError {
         /// The length of the recording.
         end: u64,
     },
-    /// The checksum of a chunk does not match.
     #[error(
         "the recording is damaged somewhere from byte {begin} to {end}: its checksum does not match"
     )]
@@ -59,14 +55,12 @@ pub enum ReadError {
         /// The end of the chunk, or of its readable part.
         end: u64,
     },
-    /// A record is malformed.
     #[error("record {number} is malformed ({why}): a fault of the program that wrote it")]
     Malformed {
         /// The number of the record, from 0.
         number: u64,
         why: WireError,
     },
-    /// The system cannot read the file.
     #[error("the recording cannot be read: {0}")]
     Io(#[from] io::Error),
 }
@@ -91,7 +85,7 @@ pub struct Reader<R> {
     /// The current chunk, without its check.
     chunk: Vec<u8>,
     /// The position of the next record in the chunk.
-    at: usize,
+    cursor: usize,
     /// The position of the next chunk in the recording.
     offset: u64,
     /// The number of the next record.
@@ -115,7 +109,7 @@ impl<R: Read> Reader<R> {
         }
 
         // These bytes belong to the first chunk, and its checksum covers them.
-        let mut reader = Self { source, chunk, at: MAGIC.len() + 1, offset: 0, number: 0 };
+        let mut reader = Self { source, chunk, cursor: MAGIC.len() + 1, offset: 0, number: 0 };
         reader.read_chunk()?;
         Ok(reader)
     }
@@ -126,23 +120,23 @@ impl<R: Read> Reader<R> {
     /// The recording is damaged or truncated from here on.
     #[expect(clippy::should_implement_trait, reason = "what it returns borrows from the reader")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, ReadError> {
-        if self.at >= self.chunk.len() {
+        if self.cursor >= self.chunk.len() {
             self.chunk.clear();
-            self.at = 0;
+            self.cursor = 0;
             self.read_chunk()?;
         }
         // If the chunk is still empty, the recording has ended.
-        let Some((time, length)) = self.chunk.get(self.at..).and_then(head) else {
+        let Some((time, length)) = self.chunk.get(self.cursor..).and_then(head) else {
             return Ok(None);
         };
 
-        let begin = self.at + HEAD;
-        self.at = begin + length;
+        let begin = self.cursor + HEAD;
+        self.cursor = begin + length;
         let number = self.number;
         self.number += 1;
 
         // The range exists, because the chunk was read record by record.
-        let bytes = self.chunk.get(begin..self.at).unwrap_or_default();
+        let bytes = self.chunk.get(begin..self.cursor).unwrap_or_default();
         let record = read_all(bytes).map_err(|why| ReadError::Malformed { number, why })?;
         Ok(Some(Entry { number, at: time, record, bytes }))
     }

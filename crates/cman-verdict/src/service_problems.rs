@@ -41,7 +41,9 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         if has_failed { ProblemCode::ServiceDown } else { ProblemCode::ServiceChanging };
 
     let problem = match service.state {
-        // In these two states, `reason` is empty unless there is something to report.
+        // The order of the arms for `Running` and `Stopped` matters. With an empty `reason`, there
+        // is nothing to report. With a reason, a maintenance comes first. Outside of one, a stopped
+        // service is no problem, and a running one is unhealthy (the last arm).
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
         ServiceState::Running | ServiceState::Stopped if facts.is_in_maintenance(service) => {
             let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
@@ -63,7 +65,8 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
                     format!("is starting{place}, and cannot run on {}", facts.name(obstacle.node));
                 problem(service, ProblemCode::ServiceDown, &what, &obstacle.text)
             }
-            // The cause of the failure may well make this start fail too, so nothing is promised.
+            // The cause of the failure may well make this start fail too. So the closing sentence,
+            // the *promise*, only announces another attempt, and not that the service will run.
             None if has_failed => {
                 let ending = "If this start fails, cman will try again".to_owned();
                 return Some(Finding::with_promise(
@@ -199,7 +202,8 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
             format!("{node} is drained; when it is ready, run"),
             format!("cman node resume {node}"),
         ),
-        // Other nodes are waiting to take the service over, but do not count as candidates.
+        // Other nodes have offered to take the service over, yet are no candidates. So they could
+        // not start it now, which happens while the start has to wait for fencing.
         None if !service.standby.is_empty() => {
             ("the other nodes are waiting for fencing; see".to_owned(), "cman log".to_owned())
         }

@@ -40,8 +40,9 @@ pub(super) struct Device {
     mounted: Option<Mounted>,
 }
 
-/// How the kernel identified the file system right after the mount. The mount table may show
-/// another device than the one that was mounted, and yet another one later (KP-32).
+/// How the kernel identified the file system right after the mount (KP-32). The path of the device
+/// is not enough: for a btrfs on several devices, the mount table may name any of them, and may
+/// name a different one later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Mounted {
     /// The `MAJOR:MINOR`, the type and the source in the mount table.
@@ -92,9 +93,10 @@ impl Device {
             return true;
         }
 
-        // What was recorded at the mount, if the entry has the same number and type. That match
-        // alone proves nothing, because the kernel soon reuses a virtual device number.
-        let recorded = self.mounted.as_ref().filter(|mounted| {
+        // The record of the service's own mount, if the entry has the same number and type. That
+        // match alone proves nothing, because the kernel soon reuses a virtual device number. It
+        // needs a second piece of evidence, which differs between btrfs and other file systems.
+        let matching_record = self.mounted.as_ref().filter(|mounted| {
             mounted.number == entry.number && mounted.file_system == entry.mount.file_system
         });
         let source = &entry.mount.device;
@@ -108,14 +110,16 @@ impl Device {
                 // The entry's UUID is unknown if the table names a device that no longer exists. A
                 // matching number then counts while the btrfs is still mounted, because the kernel
                 // cannot have reused that number yet.
-                None if recorded.is_some() => btrfs::is_mounted(&own_uuid),
+                None if matching_record.is_some() => btrfs::is_mounted(&own_uuid),
+                // Without a UUID or a matching number, only the path in the table is left to
+                // compare.
                 None => *source == self.path,
             };
         }
 
         // For other file systems, the source in the table decides. It must be the one that was
         // recorded or, if the entry's number is virtual, a path of this device.
-        if recorded.is_some_and(|recorded| recorded.source == *source) {
+        if matching_record.is_some_and(|record| record.source == *source) {
             return true;
         }
         let is_virtual = entry.number.starts_with("0:");

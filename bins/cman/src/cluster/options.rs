@@ -107,7 +107,8 @@ pub(crate) struct Stop {
     /// Whether the other nodes stop counting this one in the total of which quorum needs a
     /// majority.
     pub(crate) remove: bool,
-    /// Whether the node leaves although programs object.
+    /// Whether the node leaves although a local program that uses the cluster objects. The daemon
+    /// asks these programs before it leaves.
     pub(crate) force: bool,
     /// Whether to wait until the daemon has exited, and to retry while another program is
     /// requesting a shutdown.

@@ -15,8 +15,9 @@ use std::collections::BTreeSet;
 
 const MANUAL: &str = "\"Paused virtual machines\" in cman-watchdog(7)";
 
-/// The guard is the program that holds the watchdog, and has a list of programs to protect. This
-/// program is on the list by default, so finding it there does not show that it is in use.
+/// The guard is the program that holds the watchdog, and has a list of programs to protect.
+/// `pacemakerd` is on that list by default, so finding it there does not show that Pacemaker is in
+/// use.
 const DEFAULT_PROGRAM: &str = "pacemakerd";
 
 /// The warning for a change from `old` to `new`, if it exposes something that was not exposed
@@ -45,6 +46,7 @@ pub(super) fn explanation(parsed: &Parsed) -> Vec<String> {
         ));
     }
 
+    // The paragraphs are dropped on real hardware. If there are none, the detection is skipped.
     if paragraphs.is_empty() || virtual_machine::is_detected() { paragraphs } else { Vec::new() }
 }
 

@@ -35,6 +35,8 @@ pub(super) struct ContainmentOptions {
 impl ContainmentOptions {
     /// Prepares the best containment that the options and the machine permit.
     pub(super) fn prepare(&self, is_verbose: bool) -> Result<Containment, Failure> {
+        // The caller may have left `SIGCHLD` ignored. The kernel would then discard the exit
+        // statuses of this process's children.
         process_tree::keep_exit_statuses();
         let create_namespace =
             || process_tree::enclose_next_child().map(|()| Containment::Namespace);

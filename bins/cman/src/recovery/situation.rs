@@ -1,7 +1,8 @@
 //! Reads from the daemon the facts that are needed to plan `cman node confirm-off`: which nodes are
 //! absent or not yet fenced, and how the members could get quorum.
 //!
-//! The *witness* is a tie-breaker on shared storage, which votes for one half of the nodes.
+//! A *tie-breaker* decides which half gets quorum when the nodes are split evenly. It is either
+//! fencing, or the *witness*: an extra vote on shared storage, which only one half can have.
 
 use crate::ui::Common;
 use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
@@ -16,7 +17,8 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let nodes = daemon.nodes()?.nodes;
     let fencing = daemon.fencing_status()?;
 
-    // The arbiter is the voter that is not a node, which may be a witness or another device.
+    // Whether the witness is giving its vote right now. The diagnosis calls any voter that is not a
+    // node the `arbiter`, so that may also be another quorum device.
     let has_witness_vote = diagnosis
         .as_ref()
         .and_then(|diagnosis| diagnosis.arbiter.as_ref())
@@ -36,7 +38,8 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     });
     let absent = absent.into_iter().map(|node| {
         let unfenced = fencing.of(node.id).filter(|entry| entry.standing != Standing::Fenced);
-        // The period identifies this particular loss of the node, to which a fencing has to refer.
+        // `period` is not a duration, but a number that identifies this particular loss of the
+        // node. A fencing has to refer to it.
         let unfenced_period = unfenced.map(|entry| entry.period);
         AbsentNode { id: node.id, name: node.name, votes: node.votes, unfenced_period }
     });
@@ -46,6 +49,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
         // only lowering the expected votes.
         None
     } else if config.voting_witness().is_some() {
+        // A witness is configured and past its trial, whether or not the members have its vote now.
         Some(TieBreaker::Witness)
     } else if config.survivor_acts {
         // One of two nodes gets quorum by fencing the other one.

@@ -72,9 +72,9 @@ impl RequestConnection {
         self.request(Request::Corosync(CorosyncRequest::WitnessRegister)).map(drop)
     }
 
-    /// Reports that the witness voted for the view `ring` at `confirmed_at`. A report that comes
-    /// too late is ignored. A new vote does not count before `clear_at`, because until then other
-    /// nodes may still act on earlier records of the log.
+    /// Reports that the witness voted at `confirmed_at` for the view `ring` (corosync's word for a
+    /// view). A report that comes too late is ignored. A new vote does not count before `clear_at`,
+    /// because until then other nodes may still act on earlier records of the log.
     pub fn cast_witness_vote(
         &self,
         ring: ViewName,
@@ -85,6 +85,8 @@ impl RequestConnection {
         let ring = ring.into();
         let confirmed_at_ns = confirmed_at.as_nanos();
         let clear_at_ns = clear_at.as_nanos();
+        // A `clear_at` of zero means that the vote counts at once. The plain request is enough for
+        // an ordinary vote of that kind.
         let vote = if is_sole || clear_at_ns > 0 {
             CorosyncRequest::WitnessVoteWithTerms { ring, confirmed_at_ns, clear_at_ns, is_sole }
         } else {
@@ -93,10 +95,10 @@ impl RequestConnection {
         self.request_ignoring(vote, ErrorCode::TimedOut).map(drop)
     }
 
-    /// Reports the identifier of the log's current *streak*: a series of records in which no record
-    /// names a node that the previous one left out. A node that finds the same streak after a
-    /// reboot knows that no such node has had the vote meanwhile (W-20). Older daemons ignore the
-    /// report.
+    /// Reports the identifier of the log's current *streak*, or `None` if no record is known. A
+    /// streak is a series of records in which the set of named nodes stays the same or shrinks. So
+    /// a node that finds the same streak after a reboot knows that no node has gained the vote
+    /// meanwhile (W-20). Older daemons ignore the report.
     pub fn report_witness_streak(&self, streak: Option<u64>) -> Result<(), Error> {
         let report = CorosyncRequest::WitnessStreak { streak };
         self.request_ignoring(report, ErrorCode::Unsupported).map(drop)

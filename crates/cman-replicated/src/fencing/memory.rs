@@ -1,11 +1,8 @@
 //! What a member keeps on its disk, and how much of it the cluster trusts after a restart.
 //!
 //! The *live* state says which absent nodes are *lost* and have to be fenced, and which are *off*
-//! because they were *fenced* or have *left* cleanly. It ends with the daemon. So each member also
-//! stores a [`Memory`], with a [`NodeRecord`] for every node. A record belongs to a *period*, a
-//! number that is greater each time that the node has rejoined. It may include the promise of the
-//! node's *guard* to stop the node's programs when it loses quorum. The `records` of the live state
-//! are something else: each is a [`FenceRecord`], which describes only a node's last fencing.
+//! because they were fenced or have left cleanly. It ends with the daemon. So each member also
+//! stores a [`Memory`], with a *record* ([`NodeRecord`]) of the last known state of every node.
 //!
 //! A stored record may be out of date. Suppose that n1 stores that n3 is fenced, and shuts down. n3
 //! may then come back and mount the shared disk. So the records are used in three steps:
@@ -94,12 +91,15 @@ pub fn author_of_memory(stored: &[u8]) -> Option<u64> {
 /// The last known state of a node, as it is stored (FR-17).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct NodeRecord {
-    /// The last period in which the node was a member.
+    /// The last *period* in which the node was a member. That is a number which is greater each
+    /// time that the node has rejoined.
     pub(super) period: u64,
     /// The run of the node's daemon that was a member in that period.
     last: Option<MemberId>,
     state: AbsentState,
+    /// The promise of the node's *guard*, a program that stops the node's work when quorum is lost.
     guard: Option<GuardPromise>,
+    /// The report of the node's last fencing. The live state keeps these reports in `live.records`.
     last_fencing: Option<FenceRecord>,
 }
 
@@ -112,6 +112,7 @@ record!(NodeRecord {
 });
 
 impl Item<'_> for NodeRecord {
+    // What error messages call a list of node records.
     const LIST: &'static str = "traces";
     const COUNT_MAX: usize = NODES_MAX;
 }
@@ -243,8 +244,10 @@ impl SharedState {
             }
         }
 
-        // A node id may have passed to a new machine, and fencing that id says nothing about the
-        // *former* one. Of the machines with one id, only a member is certainly the current one.
+        // A node id may have passed to a new machine. The old one is then a *former* machine, and
+        // fencing the id does not stop it. If the memories name several machines for one id, it is
+        // unclear which is the current one, so all count as former. Only the machine of a member is
+        // certainly current, and is then marked as such.
         self.writers.mark_ambiguous_as_former();
         for machine in member_machines {
             self.writers.set_member(machine);
@@ -257,7 +260,8 @@ impl SharedState {
             if absence.period < record.period {
                 *absence = Absence::lost(record.period);
             }
-            // One of the members may have seen the guard withdraw its promise.
+            // If the two differ, it is unknown which is newer: one of the members may have seen the
+            // guard withdraw or change its promise. Relying on no promise is always safe.
             if absence.guard != record.guard {
                 absence.guard = None;
             }
@@ -293,9 +297,12 @@ impl SharedState {
             self.adopt_record(node, record);
         }
 
-        // An absent node that held locks must be fenced, unless it is off. Without an entry in the
-        // live state it would count as unknown, and the configuration may spare such nodes (FR-16).
-        // Nor is its fencing *optional*, which would let a client give it up for good.
+        // An absent node that held locks may still be writing, so it must be fenced unless it is
+        // off (FR-16). This loop closes two loopholes:
+        // - A node without an entry in the live state counts as *unknown*, and with `clean_start`
+        //   such nodes are not fenced. So the node gets an entry as lost.
+        // - A fencing is *optional* if a program began it although the node was not lost. If that
+        //   program gives up, nobody has to finish the fencing. So the flag is cleared.
         let writers: Vec<NodeId> = self.writers.active_nodes().collect();
         for node in writers {
             if self.member(node).is_none() {

@@ -123,11 +123,13 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// Whether the `new` agent of a trial may manage the same resource as a `running` one. A hidden
-    /// secret matches any value (KP-36).
+    /// Whether the `new` agent of a trial may manage the same resource as a `running` one: both are
+    /// the same agent, and agree in all unique parameters. A trial gets `HIDDEN` in place of a
+    /// secret value. That could stand for any value, so it counts as agreeing (KP-36).
     pub fn may_be_same(&self, new: &Agent, running: &Agent) -> bool {
-        let agrees = |name: &String| [running.value(name), Some(HIDDEN)].contains(&new.value(name));
-        new.full_name() == running.full_name() && self.unique.iter().all(agrees)
+        let may_agree =
+            |name: &String| [running.value(name), Some(HIDDEN)].contains(&new.value(name));
+        new.full_name() == running.full_name() && self.unique.iter().all(may_agree)
     }
 }
 

@@ -34,7 +34,8 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     check_all(&neighbourhood.not_configured()?)?;
 
     // The absent node starts with a file that has the cluster's version, but gives node 1 seven
-    // votes.
+    // votes. It can join nevertheless, because the cluster sends it the configuration in force,
+    // which it takes over (CF-06).
     let mut other = Conf::new(ABSENT).token(scale().token());
     other.version = VERSION;
     other.votes = vec![(1, 7)];
@@ -47,7 +48,8 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     Ok(())
 }
 
-/// Clients receive an event for each foreign node, from the node that rejected it.
+/// Checks that three events have reached the clients of some member: the rejection of the second
+/// node 2, the differing configuration of `ABSENT`, and the join of a node.
 fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     let mut reported = Vec::new();
     for &number in &neighbourhood.watched.all {
@@ -61,6 +63,7 @@ fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     ensure!(has("node", "/reason", json!("duplicate_node")), "nothing of a second node 2");
     let other = json!({ "node": ABSENT, "config_version": VERSION });
     ensure!(has("config", "/other", other), "nothing of the other configuration: {reported:?}");
+    // This is meant for the join of `ABSENT`, but the join of any node satisfies it.
     ensure!(has("node", "/change", json!("joined")), "nothing of its coming");
     Ok(())
 }

@@ -6,6 +6,10 @@
 //!
 //! `refused(command, code, words)` expects a command to exit with that code and to print those
 //! words.
+//!
+//! A test that removes a node picks it from `ordinary()`, the nodes other than the coordinator, so
+//! that the coordinator stays the same. The lists from which nodes are picked are never empty, so
+//! the numbers in `unwrap_or` are mere placeholders.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -208,7 +212,7 @@ fn expect_status_format(node: &Node) -> Result<()> {
     ensure!(status["quorum"]["votes"] == 2 && status["quorum"]["expected_votes"] == 3);
     ensure!(status["encrypted"] == true, "not encrypted by default");
     // The lease, the time for which the node may act without a renewal, is at most the token
-    // timeout.
+    // timeout, which `Scale::short` sets to 1000 ms.
     let lease_left = status["quorum"]["lease_ms_left"].as_u64().unwrap_or(0);
     ensure!(
         (1..=1000).contains(&lease_left),
@@ -264,8 +268,9 @@ fn expect_nodes_format(node: &Node, dead: usize) -> Result<()> {
         let state = if number == dead { 'X' } else { 'M' };
         ensure!(line.starts_with(&format!("{number:>4}   {state}  ")), "line {line:?}");
 
-        // The width of the column `Inc` varies, so the line is read from its end. Before the name
-        // come three spaces and the time of the join, which is blank for a dead node.
+        // The width of the column `Inc` varies, so the line is read from its end: the name, two
+        // spaces, the time of the join (blank for a dead node), and three spaces. For example:
+        // "   1   M  1795359845   2026-11-22 15:04:05  n1"
         let time_width = "2000-01-01 00:00:00".len();
         let (time, name) = line.rsplit_once("  ").context("no name")?;
         let time = time.get(time.len().saturating_sub(3 + time_width)..).unwrap_or_default();

@@ -38,8 +38,9 @@ pub fn check(history: &History, me: &MemberId, previous: Option<ViewId>, view: &
     }
 
     let can_complete = |member: &MemberId| {
-        // The member has confirmed the skipped ballot while it was in `previous`, and is still
-        // there.
+        // The member must have confirmed the ballot `skipped`, and not have changed its view since:
+        // `is_still_in_view` compares `current` with the view in which the member confirmed that
+        // ballot. That view must also be `previous`, the one that `me` is leaving.
         let current = history.incarnations.get(member).and_then(|running| running.view);
         history.has_confirmed(member, skipped)
             && history.is_still_in_view(member, skipped, current)
@@ -92,8 +93,9 @@ mod tests {
         let completed = Some(view(6, &[1, 2, 3]).id);
         assert!(check(&decided_alone(&[2, 3]), &member(2), completed, &next).is_ok());
 
-        // Since it confirmed, node 2 has sent the recovery plan of a ballot of its own. That ballot
-        // supersedes the one of node 1.
+        // After confirming, node 2 has proposed a ballot of its own, and has got as far as sending
+        // its recovery plan, the step before the members confirm. From then on, node 1's ballot no
+        // longer counts as the last one that node 2 has confirmed.
         let mut history = decided_alone(&[2, 3]);
         history.plan(view(6, &[2, 3]).id);
         assert!(check(&history, &member(2), old, &next).is_ok());

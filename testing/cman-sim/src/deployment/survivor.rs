@@ -2,8 +2,12 @@
 //! cluster: they must accept every change of the configuration that does not alter the votes
 //! (CF-13). In the end, new machines may replace the dead ones.
 //!
-//! A parameter `on` is the host on which a command is given. The *witness* is a tie-breaker that
-//! keeps a log on shared storage, its *store*.
+//! A *round* is one fault of a random run, with the recovery from it. While the machines are dead,
+//! the survivors go through *episodes*, such as a reboot or a rotation of keys.
+//!
+//! A *host* is a simulated machine, given by its index. A *node* is an entry of the configuration,
+//! with an id. A parameter `on` is the host on which a command is given. The *witness* is a
+//! tie-breaker that keeps a log on shared storage, its *store*.
 
 use cman_config::{
     ServiceConfig,
@@ -31,8 +35,8 @@ use crate::{
 const ATTEMPTS_MAX: usize = 60;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 const STORE_OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// After this many polling periods, a node that is alone has a lasting vote of the witness, which
-/// it need not renew.
+/// After this many polling periods, a node that is alone has the *sole vote* of the witness, which
+/// lasts without access to the store.
 const SOLE_VOTE_POLLS: u32 = 12;
 const PAUSE_SECONDS_MAX: u64 = 5;
 const REBOOT_SECONDS_MAX: u64 = 8;
@@ -164,6 +168,7 @@ impl Deployment<'_> {
         }
 
         self.retry_edit(on, "service remove", |file| cman_edit::remove_service(file, name))?;
+        // Any suffix would do to make the name a new one.
         let name = format!("{name}y");
         let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         let fencing =
@@ -296,10 +301,11 @@ impl Deployment<'_> {
         self.recover()
     }
 
-    /// `cman node replace`: gives the place of a dead node to the spare host, which has another id.
-    /// Returns the host to invite. That is the dead host itself, to be reinstalled, if there is no
-    /// spare or the cluster would refuse the replacement.
+    /// `cman node replace`: replaces the node of the host `dead` in the configuration with the node
+    /// of the spare host, which has another id. Returns the host to invite. That is `dead` itself,
+    /// to be reinstalled, if there is no spare or the cluster would refuse the replacement.
     pub(super) fn replace_node(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
+        // The spare is the first host after those that are nodes.
         let spare = self.layout.nodes;
         let replace = |file: &EditableFile| {
             cman_edit::replace_node(
@@ -309,22 +315,24 @@ impl Deployment<'_> {
                 cman_edit::NewAddress::Inherited,
             )
         };
-        let id = self.world.hosts.get(spare).map(|host| host.node);
-        let would_be_node = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();
+        let spare_id = self.world.hosts.get(spare).map(|host| host.node);
+        // A dry run of the edit. `position` finds a node only if the configuration contains it.
+        let would_add_spare =
+            self.changed(on, replace).and_then(|next| next.position(spare_id?)).is_some();
 
         // A new node with most of the votes could form a second cluster, so the members refuse it.
         let cluster = self.world.hosts[on].in_force();
         let all_votes: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
         let has_most_votes = cluster.votes_of(self.world.hosts[dead].node) * 2 > all_votes;
-        if !would_be_node || has_most_votes || self.layout.arbiter == Arbiter::Device {
+        if !would_add_spare || has_most_votes || self.layout.arbiter == Arbiter::Device {
             return Ok(dead);
         }
 
         self.retry_command(on, "node replace", |this| {
             // An attempt that was interrupted by a failure can still take effect later.
-            let has_place =
-                id.and_then(|id| this.world.hosts[on].in_force().position(id)).is_some();
-            let is_done = has_place || this.edit(on, "node replace", replace)?;
+            let is_spare_configured =
+                spare_id.and_then(|id| this.world.hosts[on].in_force().position(id)).is_some();
+            let is_done = is_spare_configured || this.edit(on, "node replace", replace)?;
             if !is_done {
                 // Before the next attempt, the operator declares that the absent nodes are off.
                 this.confirm_absent_off(on, Purpose::Retire)?;
@@ -339,6 +347,7 @@ impl Deployment<'_> {
         // The spare now counts as a node, but as a dead one until the caller invites it.
         self.layout.nodes += 1;
         self.kill_machine(spare);
+        // Sometimes the survivor reboots before the new machine has joined.
         if self.once_in(3) {
             self.reboot_survivor(on)?;
             self.recover()?;

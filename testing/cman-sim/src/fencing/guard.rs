@@ -5,8 +5,8 @@
 //! the watchdog resets the machine. The guard *promises* the cluster that this takes no more than a
 //! certain time, so the other nodes can fence the node simply by waiting.
 //!
-//! The product's [`Guard`] makes the decisions. This file supplies its inputs, and carries them
-//! out.
+//! The product's [`Guard`] makes the decisions. This file supplies its inputs, and applies each
+//! decision to the simulated machine.
 
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
@@ -205,14 +205,16 @@ impl Machines {
             if machine.has_outlived_fencing {
                 simulated.guard.on_replaced();
             }
-            // The programs are the units of services, or plain writers that `writes_with` stands
-            // for.
+            // The guard protects two kinds of programs: the systemd units of services, and *plain
+            // writers*, which write to the storage outside of any service and never stop by
+            // themselves. `writes_with` is set while plain writers run.
             let programs_run = || machine.has_protected_units || machine.writes_with.is_some();
             let decision = simulated.guard.decide(now, simulated.quorate_at, programs_run);
             if decision.renews() {
                 simulated.renewed_at = now;
             } else if decision == Decision::Kill && !self.unstoppable.contains(&index) {
-                // The kill ends the plain writers.
+                // The kill ends only the plain writers. The units are stopped by the simulated
+                // `cman-services`, or else end with the reset.
                 machine.writes_with = None;
             }
         }

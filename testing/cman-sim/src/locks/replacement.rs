@@ -38,12 +38,14 @@ impl Keepers {
         self.hosts[host].told
     }
 
-    /// Whether a service that has been replaced is still running on a host, and could be unmounted.
+    /// Whether there is a danger that a host stops a replaced service in the ordinary way. That
+    /// would unmount its disk, and so write to a file system that another node is using.
     pub(crate) fn may_unmount_replaced_work(&self, host: usize) -> bool {
         let system = &self.hosts[host].system;
         let replaced = system.replaced_services();
         let mut works = system.records.iter().filter(|work| replaced.contains(&work.name));
-        // The keeper *holds* the units of such a service, which forbids them to stop.
+        // The keeper prevents that by *holding* the service's units, which forbids them to stop. So
+        // the danger exists while any of them is not held.
         works.any(|work| !system.units[index_of(work)].is_held)
     }
 
@@ -133,6 +135,8 @@ impl Keepers {
             if world.is_stalled(host) { None } else { Some(view.id) }
         };
         // A daemon sends pages only while the digest of some member's log is unknown or different.
+        // The simulation does not track digests. It passes one unknown digest, so that pages are
+        // always sent.
         let unknown_digests = [None];
         for sender in 0..self.hosts.len() {
             let Some(shared) = self.hosts[sender].overlaps.share(&unknown_digests) else {

@@ -270,6 +270,8 @@ fn twin_epoch(world: &mut World, _: &mut Prng) -> Check {
     })?;
 
     world.crash(first);
+    // The wait is well below the token timeout, so the third node has not yet given up on the first
+    // one for its silence.
     world.run_for(timeout * 35 / 100)?;
     let held = world.script.as_ref().map_or(0, |script| script.held.len());
     expect(world, held > 0, "the second proposal is on its way")?;

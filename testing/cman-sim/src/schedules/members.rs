@@ -61,14 +61,15 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
         let removed_votes = 0;
         without < cluster.needed(removed_votes)
     };
-    // Without quorum, a rejoin is delayed for at most five tokens. `views_max` assumes that
-    // this limit applies, and not the general one.
-    let is_delay_long_enough = cluster.token * 5 <= REJOIN_DELAY_MAX;
-    // Quick views are a test option that turns off the wait for silent members. Without it, the
-    // others would wait for the stalled node instead of evicting it, and no rejoin delay would
-    // apply.
+    // A rejoin delay has two limits: five tokens while the others have no quorum, and
+    // `REJOIN_DELAY_MAX` in general. With a very long token, the general limit would cut the delay
+    // short, and there would be more views than `views_max` allows.
+    let fits_general_limit = cluster.token * 5 <= REJOIN_DELAY_MAX;
+    // Nodes without quorum normally wait for a silent member instead of evicting it, and
+    // then no rejoin delay applies. So this schedule needs the test option `quick_views`, which
+    // turns that wait off.
     let is_evicted_at_once = world.options.quick_views == QuickViews::Everywhere;
-    if cluster.two_node || cluster.len() < 3 || !is_delay_long_enough || !is_evicted_at_once {
+    if cluster.two_node || cluster.len() < 3 || !fits_general_limit || !is_evicted_at_once {
         return Ok(false);
     }
     let Some(heavy) = (0..cluster.len()).find(is_needed_for_quorum) else { return Ok(false) };
@@ -84,7 +85,8 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     world.run_for(cluster.silence_limit() * 2)?;
 
     let sleeper = faults::coordinator(world).unwrap_or(heavy);
-    // In tenths of a token. Both stalls are long enough for an eviction.
+    // The node stalls for 1.9 tokens out of every 2.8, or for 1.2 out of every 1.8. Either stall is
+    // long enough for an eviction, and the node runs for less than a token in between.
     let (stall_tenths, period_tenths) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
     let stall = token_timeout(world) * stall_tenths / 10;
     let period = token_timeout(world) * period_tenths / 10;

@@ -166,10 +166,11 @@ impl World {
         let view = &event.view;
         self.report_ring(index, event.ring);
 
-        // The daemon writes to its state directory in which view it has last seen each node.
-        // Clusters below feature level 3 (`STORED_FENCING`) rely on that write for fencing (FR-13),
-        // so the simulator never lets it fail there. "Below level 3" in `docs/manual/releases.md`
-        // names the risk.
+        // The daemon writes to its state directory in which view it has last seen each node. From
+        // feature level 3 (`STORED_FENCING`) on, that write is lost if the simulated disk is
+        // faulty. Below that level, fencing relies on the write (FR-13), so the simulator lets it
+        // succeed even on a faulty disk. "Below level 3" in `docs/manual/releases.md` names that
+        // known risk.
         let host = &mut self.hosts[index];
         if matches!(host.disk.mode(), DiskMode::Works(_))
             || host.in_force().feature_level < FeatureLevel::STORED_FENCING
@@ -217,6 +218,7 @@ impl World {
         confirmed::check(&self.history, &me, view)?;
         decided::check(&self.history, &me, previous, view)?;
         if !self.rules_vary {
+            // The token timeout is the time for which a member may be silent.
             let token = nanos(cluster.silence_limit());
             let heartbeat = nanos(cluster.heartbeat_interval());
             incarnations::check(&self.history, self.now, token, &me, previous, event)?;
@@ -377,8 +379,8 @@ impl World {
     /// Checks the lease page of a host. Most checks are needed only if the lease has been extended,
     /// or has moved to a new view.
     fn check_lease(&mut self, index: usize, is_extended: bool, has_new_view: bool) -> Check {
-        // While configurations change, even hosts that are not observed must not have quorum apart
-        // from each other.
+        // `configurations_change` adds checks. In a run that changes configurations, even hosts
+        // that are not observed must not have quorum apart from each other.
         if self.configurations_change && (is_extended || has_new_view) {
             lease::has_its_configuration(self.now, &self.hosts[index])?;
             quorum_exclusion::check_all(self.now, &self.hosts, index)?;
@@ -397,6 +399,7 @@ impl World {
         if !self.votes.may_split_brain {
             quorum_exclusion::check(self.now, &self.hosts, index)?;
         }
+        // `rules_vary` removes checks: those below assume that all nodes count votes alike.
         if self.rules_vary {
             return lease::has_its_configuration(self.now, host);
         }

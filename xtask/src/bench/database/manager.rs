@@ -54,8 +54,12 @@ fn all_online(database: &Database) -> String {
 }
 
 /// Returns a script that succeeds when cman runs the database, and every other server could take
-/// over. A node on which the database has crashed is passed over for a while, which `service start`
-/// ends.
+/// over.
+///
+/// A node on which the database has crashed is no standby for a while, and `service start` ends
+/// that pause. The problem `witness-vote-new` means that the vote of the witness, cman's
+/// tie-breaker, does not count yet. The status is one line of JSON, so `grep -v` fails while it has
+/// that problem. The last `grep` looks for text such as `"running",...,"standby":["n2","n3"`.
 fn all_stand_by(database: &Database) -> String {
     let standbys = vec![r#""n.""#; database.servers().len() - 1].join(",");
     format!(

@@ -2,7 +2,9 @@
 //!
 //! The main figure is the *takeover*. One node, the *holder*, has an IP address or runs a command
 //! under a lock. It suffers a fault, and the time is measured until another node starts the same
-//! work. An *overlap* means that the old work was still running then.
+//! work. An *overlap* means that the old work was still running then. The *gap* is the last part of
+//! a takeover, from the end of the old command to the start of the new one. A round has no gap if
+//! the old command has not ended.
 //!
 //! | module | content |
 //! |---|---|
@@ -51,6 +53,7 @@ pub(crate) struct Plan {
     rounds: u16,
 }
 
+// In these help texts, "passes on" means a takeover, and "beside" means "compared with".
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Rows {
     /// An address passes on, beside keepalived
@@ -76,6 +79,7 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     let faults =
         if plan.faults.is_empty() { clap::ValueEnum::value_variants() } else { &plan.faults[..] };
     for rows in &plan.rows {
+        // `peer` is the system with which cman is compared.
         let compare =
             |work, peer| compare_takeovers(work, peer, faults, plan.rounds, &programs, interrupt);
         match rows {
@@ -140,6 +144,8 @@ fn goal(work: Work, fault: Fault, ours: &[Round], theirs: &[Round]) -> (&'static
         (Work::Address, Fault::Kill) => ("0.2", slowest <= 0.2),
         (Work::Address, _) => ("3, and sooner", slowest <= 3.0 && ratio > 1.0),
         (Work::Command, Fault::Move | Fault::Stop) => {
+            // The command ignores SIGTERM, so most of the takeover is the wait until it is killed.
+            // Only the gap after that is limited to 0.1 s.
             ("0.1 after its end", longest(&gaps(ours)) <= 0.1)
         }
         (Work::Command, Fault::Kill) => ("3", slowest <= 3.0),
@@ -173,6 +179,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
+    /// Rounds with these takeover times, without a gap or an overlap.
     fn rounds(milliseconds: &[u64]) -> Vec<Round> {
         let round =
             |ms: &u64| Round { takeover: Duration::from_millis(*ms), gap: None, overlaps: false };
@@ -198,6 +205,7 @@ mod tests {
 
     #[test]
     fn a_command_that_never_ended_misses_the_goal_for_a_stop() {
+        // The takeover took only 10 ms, but the round has no gap to compare with the limit.
         assert!(!goal(Work::Command, Fault::Stop, &rounds(&[10]), &[]).1, "it never ended");
     }
 }

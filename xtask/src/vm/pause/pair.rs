@@ -1,7 +1,8 @@
 //! The fixture of the suite `--pause`: two virtual machines, or *guests*, with PostgreSQL on a
 //! shared disk, and a third one that acts as their hypervisor.
 //!
-//! The *holder* is the guest on which the database runs.
+//! The guests are set up with the commands that the manual's guide for PostgreSQL prints. The
+//! *holder* is the guest on which the database runs.
 
 use crate::vm::{
     cluster::{Cluster, PAIR},
@@ -10,7 +11,8 @@ use crate::vm::{
 use anyhow::Result;
 use cman_e2e::page::Section;
 
-/// The guest that the other two know as `host1` and `host2`.
+/// The guest that acts as the hypervisor. The guide has two hypervisors, `host1` and `host2`, and
+/// both names lead to this guest.
 pub(super) const HYPERVISOR: usize = 3;
 
 /// Whether the database runs, and has a standby that could take over.
@@ -25,7 +27,8 @@ const DIAGNOSTICS: &str = "set +e; cman status
 #[derive(Debug)]
 pub(in crate::vm) struct HostedPair<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
-    /// The blocks of the guide that install no package.
+    /// The guide's blocks of commands, which the set-up runs in order. The blocks that install
+    /// packages are split off beforehand, and are not among them.
     pub(super) steps: Vec<Section>,
     database: Database,
 }
@@ -55,7 +58,8 @@ impl<'a, 'b> HostedPair<'a, 'b> {
         self.cluster.wait_for(&[guest], &format!("cman service list | grep 'running  *n{guest}'"))
     }
 
-    /// The guest that runs the database. Both must be on, and only one may have any part of it.
+    /// The guest that runs the database. Fails unless both guests are on, and the other one neither
+    /// has the disk mounted nor runs the server.
     pub(super) fn holder(&mut self) -> Result<usize> {
         database::holder(self.cluster)
     }
