@@ -4,13 +4,16 @@
 //! user has closed it, so the device disappears even if the test is killed.
 
 use crate::command::run;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use rustix::fs::{major, minor};
 use std::{
-    fs::File,
+    fs::{self, File},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+
+/// The unit of the kernel's statistics, whatever the sector size of a device is.
+const SECTOR_BYTES: u64 = 512;
 
 /// A loop device that exists until this is dropped and nothing else has it open.
 #[derive(Debug)]
@@ -40,6 +43,17 @@ impl LoopDevice {
         // The kernel postpones this until the last user has closed the device.
         run("losetup", &["--detach", path])?;
         Ok(Self { path: path.into(), device: device? })
+    }
+
+    /// The number of bytes that have been written to the device so far.
+    pub fn bytes_written(&self) -> Result<u64> {
+        let number = self.device.metadata()?.rdev();
+        let file = format!("/sys/dev/block/{}:{}/stat", major(number), minor(number));
+        let statistics = fs::read_to_string(&file)?;
+        // The seventh field counts the written sectors.
+        let sectors = statistics.split_whitespace().nth(6);
+        let sectors: u64 = sectors.with_context(|| format!("{file} is too short"))?.parse()?;
+        Ok(sectors * SECTOR_BYTES)
     }
 
     /// Returns a shell script that makes this device appear as `/dev/NAME` in a container with

@@ -48,6 +48,11 @@ impl SharedDisk {
         &self.image
     }
 
+    /// The number of bytes that have been written to it so far.
+    pub fn bytes_written(&self) -> Result<u64> {
+        self.device.bytes_written()
+    }
+
     /// Gives it to further machines.
     pub fn give_to(&self, machines: &Machines, owners: &[usize]) -> Result<()> {
         let Self { device, name, .. } = self;

@@ -20,6 +20,7 @@ mod guard;
 mod half_broken;
 mod handbook;
 mod haproxy;
+mod idle_writes;
 mod interruptions;
 mod jobs;
 mod local_users;
