@@ -15,12 +15,13 @@ use super::{
     table::{print_row, spread, verdict},
 };
 use crate::{dist, interrupt::Interrupt, machines};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     cost::median,
     machines::{
         database::{Database, FenceDevice, SERVERS},
         interruptions::Interruption,
+        watchdog::Watchdog,
     },
 };
 use manager::Manager;
@@ -39,6 +40,9 @@ const DEAD_DEVICE: FenceDevice = FenceDevice::Dead(Duration::from_millis(7300));
 
 /// The lengths of the interruptions that are tried, in seconds.
 const INTERRUPTIONS: RangeInclusive<u32> = 4..=10;
+
+/// The clusters whose tolerance is measured, in that order. Only cman has the last one.
+const CLUSTERS: [&str; 3] = ["three nodes", "pair", "pair with watchdogs only"];
 
 /// Options of `bench database`.
 #[derive(Debug, clap::Args)]
@@ -67,7 +71,7 @@ struct Outages {
     power_cuts_with_watchdogs: Vec<f64>,
     /// From the quorum of the rebooted survivor to the first row.
     survivor_reboots: Vec<f64>,
-    /// For three nodes and for the pair: the longest interruption that does no harm.
+    /// The longest interruption that does no harm, for each of the [`CLUSTERS`] that was measured.
     tolerances: Vec<Option<u32>>,
 }
 
@@ -89,11 +93,11 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
 }
 
 fn print_tolerances(ours: &Outages, theirs: &Outages) {
-    let tolerances = ours.tolerances.iter().zip(&theirs.tolerances);
-    for (title, (ours, theirs)) in ["three nodes", "pair"].into_iter().zip(tolerances) {
-        let [ours, theirs] = [ours, theirs].map(|tolerance| match tolerance {
-            Some(seconds) => seconds.to_string(),
-            None => format!("less than {}", INTERRUPTIONS.start()),
+    for (index, title) in CLUSTERS.into_iter().enumerate() {
+        let [ours, theirs] = [ours, theirs].map(|outages| match outages.tolerances.get(index) {
+            Some(Some(seconds)) => seconds.to_string(),
+            Some(None) => format!("less than {}", INTERRUPTIONS.start()),
+            None => "-".to_owned(),
         });
         print_row(title, &ours, &theirs, "", "");
     }
@@ -161,6 +165,10 @@ impl<'a> Run<'a> {
     fn measure(mut self, base: &Path) -> Result<Outages> {
         self.on_new_cluster(base, SERVERS.len(), Self::outages_of_three_nodes)?;
         self.on_new_cluster(base, 2, Self::outages_of_pair)?;
+        if matches!(self.manager, Manager::Cman { .. }) {
+            let tolerance = self.tolerance_with_watchdogs(base);
+            self.outages.tolerances.push(tolerance.context("with a pair that has only watchdogs")?);
+        }
         Ok(self.outages)
     }
 
@@ -191,18 +199,40 @@ impl<'a> Run<'a> {
         // first cluster may have been given watchdogs.
         let database = Database::prepare(base, servers)?;
         self.manager.start(&database).and_then(|()| database.begin_writing())?;
-        let tolerance = self.find_tolerance(&database).with_context(|| format!("with {name}"))?;
+        let tolerance =
+            self.find_tolerance(&database, &[]).with_context(|| format!("with {name}"))?;
         self.outages.tolerances.push(tolerance);
         Ok(())
     }
 
+    /// Finds the tolerance of the pair that the manual recommends. Its watchdogs really kill their
+    /// machines, because a pause can let a watchdog expire without any decision by cman.
+    fn tolerance_with_watchdogs(&self, base: &Path) -> Result<Option<u32>> {
+        let database = Database::prepare(base, 2)?;
+        self.manager.start(&database)?;
+
+        let machines = &database.machines;
+        let mut watchdogs = Vec::new();
+        for &server in database.servers() {
+            let watchdog = Watchdog::start(machines, server, || {})?;
+            watchdog.attach(machines)?;
+            watchdogs.push(watchdog);
+        }
+        machines.run(1, "cman --yes fence watchdog")?;
+        database.remove_power_switches()?;
+
+        database.begin_writing()?;
+        self.find_tolerance(&database, &watchdogs)
+    }
+
     /// The longest time for which no kind of interruption does any harm.
-    fn find_tolerance(&self, database: &Database) -> Result<Option<u32>> {
+    fn find_tolerance(&self, database: &Database, watchdogs: &[Watchdog]) -> Result<Option<u32>> {
         let mut tolerated = None;
         for seconds in INTERRUPTIONS {
             for kind in Interruption::ALL {
                 self.settle(database)?;
-                if let Err(harm) = database.interrupt(kind, Duration::from_secs(seconds.into()))? {
+                let outcome = database.interrupt(kind, Duration::from_secs(seconds.into()))?;
+                if let Err(harm) = ensure_no_reset(watchdogs).and(outcome) {
                     println!("{}: {kind:?} for {seconds} s: {harm:#}", self.manager.name());
                     return Ok(tolerated);
                 }
@@ -287,6 +317,14 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+/// A reset counts as harm even if it hits the standby, which the client does not notice.
+fn ensure_no_reset(watchdogs: &[Watchdog]) -> Result<()> {
+    for watchdog in watchdogs {
+        ensure!(watchdog.resets().is_empty(), "a watchdog has reset its machine");
+    }
+    Ok(())
 }
 
 /// Returns how long after its start the database is crashed. Pacemaker's checks are timed from that
