@@ -126,6 +126,23 @@ impl Release {
         Ok(kept)
     }
 
+    /// Returns a directory with the release's optimised C libraries, and builds them the first
+    /// time.
+    pub(crate) fn libraries(&self) -> Result<PathBuf> {
+        let kept = directory().join(format!("{}.lib", self.commit));
+        if kept.exists() {
+            return Ok(kept);
+        }
+        let target = directory().join("target");
+        self.with_sources(|sources| {
+            let mut cargo = repository::cargo();
+            cargo.args(["xtask", "capi"]).current_dir(sources).env("CARGO_TARGET_DIR", &target);
+            in_terminal(&mut cargo)
+        })?;
+        fs::rename(target.join("capi/lib"), &kept)?;
+        Ok(kept)
+    }
+
     /// Calls `build` with a temporary git worktree of the release's commit.
     fn with_sources<T>(&self, build: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
         fs::create_dir_all(directory())?;

@@ -1,7 +1,7 @@
 //! A cluster of cman for the benchmarks, with one daemon in each network namespace.
 //!
-//! Its loads come from `cman_bench`, which uses the Rust client, or from `cpg_load`, the C program
-//! that also measures corosync, with cman's `libcpg`.
+//! Its loads come from `cpg_load`, the C program that also measures corosync, here with cman's
+//! `libcpg`. They can also come from `cman_bench`, which uses the Rust client.
 
 use super::{
     corosync,
@@ -11,7 +11,7 @@ use super::{
     task::wait,
 };
 use crate::interrupt::Interrupt;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use cman_e2e::{
     cases::coordinator_as_seen_by,
     cluster::{Cluster, ids, now_ns},
@@ -58,17 +58,17 @@ impl CmanCluster {
         Watch::start(&self.cluster, nodes)
     }
 
-    /// Returns the clients for a load that goes through cman's `libcpg`.
-    pub(crate) fn clients_of_library(&self, group: &str, load: Load) -> Result<Vec<Client>> {
+    /// Like [`System::clients`], but with `cman_bench` in place of `cpg_load`.
+    pub(crate) fn rust_clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
         let nodes = self.cluster.lab().nodes();
+        let (send, receive) =
+            arguments(load, nodes).context("cman_bench cannot wait for each message")?;
         let sender = self.sender(load)?;
-        let Programs { cpg_load, libraries, .. } = &self.programs;
-        let client = |node: &Node| {
-            let mut command = Command::new(cpg_load);
-            command.env("LD_LIBRARY_PATH", libraries).env("CMAN_RUN_DIR", node.run_dir());
-            corosync::client(command, (node.number(), sender), nodes, group, load)
+        let of_node = |node: &Node| {
+            let sends = node.number() == sender || all_send(load);
+            client(node, group, nodes, if sends { &send } else { &receive })
         };
-        Ok(self.cluster.nodes().map(client).collect())
+        Ok(self.cluster.nodes().map(of_node).collect())
     }
 
     /// Chooses the node that sends, if only one does. The coordinator, which orders the messages,
@@ -86,16 +86,15 @@ impl System for CmanCluster {
     }
 
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
-        let Some((send, receive)) = arguments(load, self.cluster.lab().nodes()) else {
-            return self.clients_of_library(group, load);
-        };
         let nodes = self.cluster.lab().nodes();
         let sender = self.sender(load)?;
-        let of_node = |node: &Node| {
-            let sends = node.number() == sender || all_send(load);
-            client(node, group, nodes, if sends { &send } else { &receive })
+        let Programs { cpg_load, libraries, .. } = &self.programs;
+        let client = |node: &Node| {
+            let mut command = Command::new(cpg_load);
+            command.env("LD_LIBRARY_PATH", libraries).env("CMAN_RUN_DIR", node.run_dir());
+            corosync::client(command, (node.number(), sender), nodes, group, load)
         };
-        Ok(self.cluster.nodes().map(of_node).collect())
+        Ok(self.cluster.nodes().map(client).collect())
     }
 
     fn daemons(&self) -> Vec<u32> {
@@ -131,7 +130,7 @@ const fn all_send(load: Load) -> bool {
     matches!(load, Load::Flood { senders: Senders::All, .. })
 }
 
-/// The arguments of `cman_bench` for a sender and for a receiver; `None` for a load of `cpg_load`.
+/// The arguments of `cman_bench` for a sender and for a receiver, if it can create this load.
 fn arguments(load: Load, nodes: usize) -> Option<(String, String)> {
     match load {
         Load::Flood { size, seconds, .. } => {

@@ -27,7 +27,7 @@ pub(crate) enum Target {
     AboveZero,
 }
 
-/// One line of the table of results.
+/// One line of the table of results. The table lists them in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Figure {
     /// Messages a second at the slowest receiver.
@@ -54,6 +54,10 @@ pub(crate) enum Figure {
     Disturbances { nodes: usize, token_ms: u64, busy: usize },
     /// What an overload does to a cluster.
     Overload { case: Case, aspect: Aspect },
+    /// Like [`Self::Rate`], but with cman's Rust client, for which corosync has no counterpart.
+    RustRate { nodes: usize, size: usize, senders: Senders, loss: Loss },
+    /// Like [`Self::Latency`], but with the Rust client.
+    RustLatency { nodes: usize, rate: u32, percent: u8, loss: Loss },
     /// Plain multicast datagrams a second at the slowest receiver.
     Multicast { nodes: usize },
     /// Round trip of one plain datagram.
@@ -69,6 +73,19 @@ impl Figure {
                 [50, 99].map(|percent| Self::Latency { nodes, rate, percent, loss }).to_vec()
             }
             Load::SendAndWait { .. } => vec![Self::SendAndWait { nodes, loss }],
+        }
+    }
+
+    /// Returns the same figure for the Rust client, if that is measured too.
+    pub(crate) const fn with_rust_client(self) -> Option<Self> {
+        match self {
+            Self::Rate { nodes, size, senders, loss } => {
+                Some(Self::RustRate { nodes, size, senders, loss })
+            }
+            Self::Latency { nodes, rate, percent, loss } => {
+                Some(Self::RustLatency { nodes, rate, percent, loss })
+            }
+            _ => None,
         }
     }
 
@@ -95,8 +112,12 @@ impl Figure {
     /// The unit of its values.
     pub(crate) const fn unit(self) -> &'static str {
         match self {
-            Self::Rate { .. } | Self::SendAndWait { .. } | Self::Multicast { .. } => "1/s",
+            Self::Rate { .. }
+            | Self::RustRate { .. }
+            | Self::SendAndWait { .. }
+            | Self::Multicast { .. } => "1/s",
             Self::Latency { .. }
+            | Self::RustLatency { .. }
             | Self::DistantLatency { .. }
             | Self::ProcessorTime { .. }
             | Self::BareDaemons { .. }
@@ -111,8 +132,11 @@ impl Figure {
     /// Returns how many times as good as `theirs` the value of cman is. Above 1, cman is better.
     pub(crate) fn advantage(self, cman: f64, theirs: f64) -> f64 {
         match self {
-            Self::Rate { .. } | Self::SendAndWait { .. } | Self::Multicast { .. } => cman / theirs,
-            Self::Overload {
+            Self::Rate { .. }
+            | Self::RustRate { .. }
+            | Self::SendAndWait { .. }
+            | Self::Multicast { .. }
+            | Self::Overload {
                 aspect: Aspect::Rate | Aspect::LinkBusy | Aspect::LinkPayload,
                 ..
             } => cman / theirs,
@@ -184,6 +208,12 @@ impl fmt::Display for Figure {
                 write!(f, "{nodes} nodes, token {token_ms}, changes under load and {busy} busy")
             }
             Self::Overload { case, aspect } => write!(f, "{case}: {}", aspect.label().0),
+            &Self::RustRate { nodes, size, senders, loss } => {
+                write!(f, "Rust client: {}", Self::Rate { nodes, size, senders, loss })
+            }
+            &Self::RustLatency { nodes, rate, percent, loss } => {
+                write!(f, "Rust client: {}", Self::Latency { nodes, rate, percent, loss })
+            }
             Self::Multicast { nodes } => write!(f, "{nodes} nodes, multicast of 1400 B"),
             Self::RoundTrip { nodes, percent } => {
                 write!(f, "{nodes} nodes, round trip of 64 B p{percent}")

@@ -61,8 +61,8 @@ pub(crate) fn measure(
         let mut library = Vec::new();
         for run in 0..plan.repeat {
             let group = format!("rust{size}x{run}");
-            rust.extend(system::run_load(cluster.clients(&group, load)?, load, interrupt)?);
-            let clients = cluster.clients_of_library(&format!("library{size}x{run}"), load)?;
+            rust.extend(system::run_load(cluster.rust_clients(&group, load)?, load, interrupt)?);
+            let clients = cluster.clients(&format!("library{size}x{run}"), load)?;
             library.extend(system::run_load(clients, load, interrupt)?);
         }
 

@@ -89,7 +89,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             // Building the last release overwrites the programs of the checkout, so it comes first.
             let release = plan.last_release.then(programs::build_last_release).transpose()?;
             let programs = build_programs()?;
-            let release = release.map(|cman| programs::Programs { cman, ..programs.clone() });
+            let release = release.map(|(cman, libraries)| programs::Programs {
+                cman,
+                libraries,
+                ..programs.clone()
+            });
             peer(plan, &programs, release.as_ref(), &interrupt)
         }
         What::Library(plan) => {

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 /// Kinds of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Row {
-    /// Messages a second at the slowest receiver
+    /// Messages a second at the slowest receiver, through libcpg and with the Rust client
     Throughput,
     /// From sending a message to having it, and what the machine needs for that without a protocol
     Latency,

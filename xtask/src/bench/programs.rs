@@ -59,10 +59,12 @@ pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
     Ok(Programs { cman, cpg_load, cpg_overload, libraries: libraries.join("lib"), wire })
 }
 
-/// Builds the optimised programs of the last release, unless they were built before.
-pub(crate) fn build_last_release() -> Result<node::Programs> {
-    let directory = releases::last()?.programs(&["cmand", "cman", "cman_bench"])?;
-    node::Programs::in_directory(&directory)
+/// Builds the optimised programs and C libraries of the last release, unless they were built
+/// before. Returns the programs, and the directory with its `libcpg`.
+pub(crate) fn build_last_release() -> Result<(node::Programs, PathBuf)> {
+    let release = releases::last()?;
+    let directory = release.programs(&["cmand", "cman", "cman_bench"])?;
+    Ok((node::Programs::in_directory(&directory)?, release.libraries()?))
 }
 
 /// Builds the programs of cman, unless `CMAN_BIN_DIR` has them.

@@ -304,6 +304,28 @@ mod tests {
     }
 
     #[test]
+    fn the_rust_client_is_listed_after_libcpg_and_compared_only_with_the_last_release() {
+        let libcpg = Figure::Rate { nodes: 3, size: 64, senders: Senders::All, loss: Loss::NONE };
+        let rust = libcpg.with_rust_client().unwrap();
+        let mut results = Results::default();
+        results.add_value(rust, Measured::Cman, 9000.0);
+        results.add_value(rust, Measured::Release, 6000.0);
+        results.add_value(libcpg, Measured::Cman, 4000.0);
+        results.add_value(libcpg, Measured::Corosync, 1000.0);
+
+        let table = results.table();
+
+        let lines = table.lines().skip(1);
+        let lines: Vec<_> =
+            lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        let expected = [
+            "3 nodes, 64 B, all send 1/s 4000 1000 4.00 - 3: yes",
+            "Rust client: 3 nodes, 64 B, all send 1/s 9000 - 6000 1.50",
+        ];
+        assert_eq!(lines, expected);
+    }
+
+    #[test]
     fn rate_under_loss_is_compared_with_the_lossless_rate() {
         let mut results = Results::default();
         let rate = |loss| Figure::Rate { nodes: 5, size: 1024, senders: Senders::One, loss };

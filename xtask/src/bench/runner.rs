@@ -3,12 +3,16 @@
 //! Only one system runs at a time, so that they do not compete for the processors. Their order
 //! rotates with each repetition. The bare network is measured too, as a reference. Each measurement
 //! gives a value for one or more *figures*, which are the lines of the final table.
+//!
+//! Both systems run the same `libcpg` program. cman's own Rust client is measured afterwards, and
+//! gets lines of its own.
 
 use super::{
     cman::CmanCluster,
     corosync::CorosyncCluster,
     cost::{self, CallCounter},
     figure::Figure,
+    loss::Loss,
     overload::{self, Aspect},
     plan::{Load, Plan, Row, SMALL_CLUSTER_MAX},
     programs::Programs,
@@ -54,6 +58,17 @@ pub(crate) fn measure(
     Ok(results)
 }
 
+/// Runs `measure` while the network of the cluster loses datagrams.
+fn with_loss<S: System>(
+    cluster: &mut S,
+    loss: Loss,
+    measure: impl FnOnce(&S) -> Result<Vec<f64>>,
+) -> Result<Vec<f64>> {
+    cluster.lab_mut().loss_all(loss.percent())?;
+    let values = measure(cluster);
+    cluster.lab_mut().heal().and(values)
+}
+
 /// The measurements of one system with one number of nodes.
 struct Series<'a> {
     plan: &'a Plan,
@@ -73,8 +88,15 @@ impl Series<'_> {
             // On two processors, 32 of its daemons form no cluster within two minutes.
             Measured::Corosync if self.nodes > SMALL_CLUSTER_MAX => Ok(()),
             Measured::Corosync => self.system::<CorosyncCluster>(),
-            Measured::Release => self.system::<CmanCluster>(),
-            Measured::Cman => self.system::<CmanCluster>().and_then(|()| self.short_token()),
+            Measured::Release => {
+                self.system::<CmanCluster>()?;
+                self.rust_client()
+            }
+            Measured::Cman => {
+                self.system::<CmanCluster>()?;
+                self.rust_client()?;
+                self.short_token()
+            }
         }
     }
 
@@ -113,9 +135,7 @@ impl Series<'_> {
         for (loss, load) in plan.loads(nodes) {
             let figures = Figure::of_load(nodes, load, loss);
             self.on_cluster(&mut cluster, &figures, |series, cluster| {
-                cluster.lab_mut().loss_all(loss.percent())?;
-                let values = series.run_load(cluster, load);
-                cluster.lab_mut().heal().and(values)
+                with_loss(cluster, loss, |cluster| series.run_load(cluster, load))
             })?;
         }
         if self.includes(Row::Failover) {
@@ -136,6 +156,27 @@ impl Series<'_> {
         }
         if self.includes(Row::Overload) {
             self.overload()?;
+        }
+        Ok(())
+    }
+
+    /// Measures throughput and latency once more, with the Rust client in place of `libcpg`.
+    fn rust_client(&mut self) -> Result<()> {
+        let Self { plan, interrupt, nodes, .. } = *self;
+        let mut cluster = None::<CmanCluster>;
+        for (loss, load) in plan.loads(nodes) {
+            let figures = Figure::of_load(nodes, load, loss);
+            let figures: Vec<_> =
+                figures.into_iter().filter_map(Figure::with_rust_client).collect();
+            if figures.is_empty() {
+                continue;
+            }
+            self.on_cluster(&mut cluster, &figures, |series, cluster| {
+                with_loss(cluster, loss, |cluster| {
+                    let clients = cluster.rust_clients(&series.new_group(), load)?;
+                    system::run_load(clients, load, interrupt)
+                })
+            })?;
         }
         Ok(())
     }
@@ -230,12 +271,13 @@ impl Series<'_> {
     }
 
     fn run_load(&mut self, cluster: &impl System, load: Load) -> Result<Vec<f64>> {
+        let clients = cluster.clients(&self.new_group(), load)?;
+        system::run_load(clients, load, self.interrupt)
+    }
+
+    fn new_group(&mut self) -> String {
         self.groups += 1;
-        system::run_load(
-            cluster.clients(&format!("load{}", self.groups), load)?,
-            load,
-            self.interrupt,
-        )
+        format!("load{}", self.groups)
     }
 
     /// Runs `measure`, which returns a value for each of the figures, and records the result. A

@@ -52,7 +52,7 @@ pub(super) fn disturbances(
     let spin =
         |_| Task::start("a busy process", Command::new("sh").args(["-c", "while :; do :; done"]));
     let spinning = (0..busy).map(spin).collect::<Result<Vec<_>>>()?;
-    let delivered = system::run_load(cluster.clients("flood", FLOOD)?, FLOOD, interrupt);
+    let delivered = system::run_load(cluster.rust_clients("flood", FLOOD)?, FLOOD, interrupt);
     drop(spinning);
 
     let changes = watch.most_changes(&all, since)?;

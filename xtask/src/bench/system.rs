@@ -34,7 +34,8 @@ pub(crate) trait System: Sized {
     fn form(nodes: usize, programs: &Programs, interrupt: &Interrupt) -> Result<Self>;
 
     /// Returns the programs that make up this load. They must run at the same time, and join the
-    /// process group `group`.
+    /// process group `group`. Every system runs the same program, `cpg_load`, so that the figures
+    /// compare the systems and not their clients.
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>>;
 
     /// The process ids of its daemons.
