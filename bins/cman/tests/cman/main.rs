@@ -9,6 +9,8 @@ mod fencing;
 #[cfg(test)]
 mod machine_files;
 #[cfg(test)]
+mod manual_times;
+#[cfg(test)]
 mod paused_machines;
 #[cfg(test)]
 #[expect(dead_code, reason = "the tests of `cman_tool` use the rest")]
