@@ -149,17 +149,21 @@ impl Keeper {
         self.tell_all(self.ran_at, &Input::KeeperEnds);
     }
 
+    /// Runs the timer that kills a frozen keeper, which would otherwise keep its locks for ever
+    /// (KP-13). The timer is in the kernel, so it also runs while all programs of the machine are
+    /// paused. `now` is the time of the machine's own clock.
+    pub(super) fn run_kill_timer(&mut self, world: &World, now: Instant) {
+        let services = self.slots.iter().map(|slot| &slot.service);
+        if self.process.is_frozen(world.now)
+            && now.since(self.ran_at) >= self.reconciler.longest_pause(services, self.lease_left)
+        {
+            self.process.kill(world.now);
+        }
+    }
+
     /// Runs the keeper for one step of the simulation.
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
-        let services = self.slots.iter().map(|slot| &slot.service);
-        if self.process.is_frozen(around.world.now)
-            && around.now.since(self.ran_at)
-                >= self.reconciler.longest_pause(services, self.lease_left)
-        {
-            // A frozen keeper would keep its locks for ever, so a timer kills it (KP-13).
-            self.process.kill(around.world.now);
-        }
-
+        self.run_kill_timer(around.world, around.now);
         if self.process.start(around.world.now) {
             self.start(around);
         }

@@ -349,6 +349,9 @@ impl Keepers {
         for host in 0..self.hosts.len() {
             if self.machines.runs(world, host) {
                 self.run_programs(world, host);
+            } else if self.machines.is_paused(world, host) {
+                let now = world.hosts[host].clock.local(world.now);
+                self.hosts[host].keeper.run_kill_timer(world, now);
             }
         }
 
