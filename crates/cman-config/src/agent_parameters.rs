@@ -138,6 +138,21 @@ impl Agent {
         self.level_without_disk().unwrap_or(FeatureLevel::SERVICE_STEPS)
     }
 
+    /// For an agent that mounts a disk or adds an address, returns the name of the element and
+    /// option to use instead.
+    ///
+    /// cman does not understand the parameters of agents. So it could not notice that another
+    /// service or a node uses the same disk or address. `Filesystem` is accepted only for a file
+    /// system without a block device, such as NFS.
+    #[must_use]
+    pub fn built_in_alternative(&self) -> Option<&'static str> {
+        match self.name.as_str() {
+            "Filesystem" if self.level_without_disk().is_none() => Some("mount"),
+            "IPaddr" | "IPaddr2" | "IPv6addr" => Some("address"),
+            _ => None,
+        }
+    }
+
     /// Returns the feature level from which this `Filesystem` agent is accepted. The result is
     /// `None` for other agents, and for a file system on a block device. Such a file system is
     /// refused here, and has to be configured as a mount step.

@@ -8,12 +8,15 @@
 //! Error messages do not quote the parameters, because any word of them may be a part of a
 //! password.
 
-use super::undo::quoted;
+use super::{
+    pacemaker_words::{self, Class, Keyword},
+    undo::quoted,
+};
 use crate::ui::{input::Input, output};
 use cman_config::{
     Agent,
     agent_parameters::{CHECK_LEVEL, NAME, SECRET, TIMEOUTS},
-    parse_duration, shown,
+    parse_duration,
 };
 use cman_tool_support::Failure;
 
@@ -33,9 +36,7 @@ enum Section<'a> {
 fn syntax_error(problem: &str) -> Failure {
     Failure::new(
         format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
-        "Quote a value that contains spaces as in the shell: 'exportfs directory=\"/srv/a b\"'. \
-         To begin with an id as in pcs, write the agent in full: 'share ocf:heartbeat:exportfs \
-         ...'.",
+        "Quote a value that contains spaces as in the shell: 'exportfs directory=\"/srv/a b\"'.",
     )
 }
 
@@ -43,10 +44,18 @@ pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
     let words = words(text)?;
     let words: Vec<_> = words.iter().map(String::as_str).collect();
 
+    let agent = agent(&words).map_err(|failure| better_refusal(&words).unwrap_or(failure))?;
+    if let Some(warning) = pacemaker_words::warning(&agent) {
+        output::remark(&warning);
+    }
+    Ok(agent)
+}
+
+fn agent(words: &[&str]) -> Result<Agent, Failure> {
     // pcs and crm put the name of the resource, its `instance`, before the `name` of its agent,
     // which they write with a class, as in `ocf:heartbeat:exportfs`.
     let is_agent = |word: &str| word.contains(':') && !word.contains('=');
-    let (instance, name, rest) = match words.as_slice() {
+    let (instance, name, rest) = match words {
         ["primitive", instance, name, rest @ ..] if !name.contains('=') => {
             (Some(instance), name, rest)
         }
@@ -63,6 +72,45 @@ pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
     Ok(Agent::new(name, parameters))
 }
 
+/// Looks at all words of a value that was refused, and returns its most basic problem. Advice on
+/// the first wrong word alone could lead to a second refusal, or change what the resource does.
+fn better_refusal(words: &[&str]) -> Option<Failure> {
+    // A statement of crm, such as `group web ip apache`, begins with its keyword. The keyword of a
+    // clone may also stand at the end.
+    let mut keywords = words.iter().enumerate().filter_map(|(index, &word)| {
+        let keyword = Keyword::of(word)?;
+        (index == 0 || keyword.needs_several_nodes()).then(|| keyword.refusal(word))
+    });
+    if let Some(refusal) = keywords.next() {
+        return Some(refusal);
+    }
+
+    // The agent is the last of the names with which the value begins.
+    let is_name = |word: &&&str| {
+        let is_keyword = ["params", "op"].contains(word) || Keyword::of(word).is_some();
+        !is_keyword && !word.contains('=') && !word.starts_with('-')
+    };
+    let names: Vec<_> = words.iter().take_while(is_name).copied().collect();
+    let name = match ocf_name(names.last()?) {
+        Ok(name) => name,
+        Err(other_class) => return Some(other_class),
+    };
+    let settings = words.iter().filter_map(|word| word.split_once('='));
+    let agent = Agent::new(name, settings.map(|(name, value)| parameter(name, value)).collect());
+    if let Some(replacement) = pacemaker_words::replacement(&agent) {
+        return Some(replacement);
+    }
+
+    let has_unclear_id = matches!(names[..], [_, short_name] if !short_name.contains(':'));
+    (has_unclear_id || names.len() > 2 && names[0] != "primitive").then(|| {
+        Failure::new(
+            "`--agent` begins with several names, expected 'NAME PARAMETER=VALUE...'.",
+            "Begin with the name of the agent. To put the id of a resource before it, as in pcs, \
+             write the agent in full: 'share ocf:heartbeat:exportfs ...'.",
+        )
+    })
+}
+
 /// Splits the text into words, with the shell's rules for quotes.
 fn words(text: &str) -> Result<Vec<String>, Failure> {
     // `shlex` would take `#` for the start of a comment, so it is replaced with NUL meanwhile,
@@ -76,19 +124,12 @@ fn words(text: &str) -> Result<Vec<String>, Failure> {
 /// Refuses the classes of Pacemaker's resources that are not OCF agents, and shortens `ocf:NAME`,
 /// which has no provider, to `NAME`.
 fn ocf_name(name: &str) -> Result<&str, Failure> {
-    match name.split_once(':') {
-        Some(("systemd" | "service" | "lsb", unit)) => Err(Failure::new(
-            format!("{} is a systemd unit, not an OCF agent.", shown(name)),
-            format!("Write `--unit {}`.", shown(unit)),
-        )),
-        Some(("stonith", _)) => Err(Failure::new(
-            format!("{} is a fence agent, not an OCF agent.", shown(name)),
-            "Use `cman fence add`.",
-        )),
-        Some(("ocf", agent)) if !agent.trim_start_matches(':').contains(':') => {
+    match Class::split(name) {
+        Some((Class::Ocf, agent)) if !agent.trim_start_matches(':').contains(':') => {
             Ok(agent.trim_start_matches(':'))
         }
-        _ => Ok(name),
+        Some((Class::Ocf, _)) | None => Ok(name),
+        Some((class, name)) => Err(class.refusal("--agent", name)),
     }
 }
 
@@ -101,7 +142,15 @@ fn parameters(words: &[&str], skipped: usize) -> Result<Vec<(String, String)>, F
         match (word.split_once('='), section) {
             (Some((name, value)), Section::Parameters) => parameters.push(parameter(name, value)),
             (Some((name, value)), Section::Operation(action)) => {
-                parameters.extend(operation_setting(action, name, value)?);
+                let Some((name, value)) = operation_setting(action, name, value)? else { continue };
+                if parameters.iter().any(|(earlier, _)| *earlier == name) {
+                    return Err(Failure::new(
+                        format!("`--agent` has a setting of `op {action}` twice."),
+                        "cman has one timeout for each action, and only one monitor. Keep one \
+                         `op` for the action.",
+                    ));
+                }
+                parameters.push((name, value));
             }
             (Some(_), Section::Operations) => return Err(syntax_error("has no action after `op`")),
             (None, _) => section = next_section(word, section, position)?,
@@ -116,18 +165,19 @@ fn next_section<'a>(
     section: Section<'_>,
     position: usize,
 ) -> Result<Section<'a>, Failure> {
-    match (word, section) {
+    let expects_action = matches!(section, Section::Operations | Section::Operation(_));
+    let is_never_an_action = ["meta", "utilization", "clone", "promotable", "--group"];
+    match (word, Keyword::of(word)) {
         ("params", _) => Ok(Section::Parameters),
         ("op", _) => Ok(Section::Operations),
-        ("meta" | "utilization" | "clone" | "promotable" | "--group", _) => Err(Failure::new(
-            format!("`--agent` has `{word}`, which only Pacemaker knows."),
-            "Leave it out with its settings. The steps of a service are a group already, and \
-             `--nodes` and `--failback` decide where it runs.",
-        )),
-        (_, Section::Operations | Section::Operation(_)) if !word.starts_with('#') => {
+        // After `op`, any other word counts as an action, and unknown actions are ignored.
+        (_, Some(keyword)) if expects_action && !is_never_an_action.contains(&word) => {
+            output::remark(&format!("`{word}` in `--agent` is ignored. {}", keyword.advice()));
             Ok(Section::Operation(word))
         }
-        _ => Err(syntax_error(&format!("has no `=` in word {position}"))),
+        (_, Some(keyword)) => Err(keyword.refusal(word)),
+        (_, None) if expects_action && !word.starts_with('#') => Ok(Section::Operation(word)),
+        (_, None) => Err(syntax_error(&format!("has no `=` in word {position}"))),
     }
 }
 
@@ -254,5 +304,61 @@ mod tests {
             let message = format!("{:?}", parse(given).unwrap_err());
             assert!(message.contains(expected) && !message.contains("hush"), "{message}");
         }
+    }
+
+    fn refusal(given: &str) -> String {
+        parse(given).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_resource_for_several_nodes_is_not_turned_into_one_for_a_single_node() {
+        for (given, expected) in [
+            ("web ocf:heartbeat:apache clone", "enable its systemd unit"),
+            ("apache port=80 --clone", "enable its systemd unit"),
+            ("clone web-clone web", "enable its systemd unit"),
+            // The clone matters more than the mistakes before it.
+            ("fs Filesystem fstype=gfs2 op monitor on-fail=fence clone", "enable its systemd unit"),
+            ("db ocf:heartbeat:pgsql meta a=b promotable notify=true", "keep Pacemaker"),
+            ("ms ms-data data meta notify=true", "`--drbd`"),
+        ] {
+            let message = refusal(given);
+            assert!(message.contains(expected) && !message.contains("Leave it out"), "{message}");
+        }
+    }
+
+    #[test]
+    fn groups_and_constraints_are_explained() {
+        for (given, expected) in [
+            ("apache port=80 --group web", "a group already"),
+            ("group web ip apache", "a group already"),
+            ("colocation together inf: apache ip", "on the same node"),
+            ("location prefer web 100: n1", "`--nodes`"),
+        ] {
+            assert!(refusal(given).contains(expected), "{given}: {}", refusal(given));
+        }
+    }
+
+    #[test]
+    fn the_first_refusal_of_a_pasted_resource_names_what_works() {
+        for (given, expected) in [
+            ("WebFS Filesystem device=/dev/sdb directory=/srv fstype=xfs", "`--mount DEVICE"),
+            ("pcs resource create WebFS ocf:heartbeat:Filesystem device=/dev/sdb", "`--mount"),
+            ("ip IPaddr2 ip=10.0.0.9", "`--address IP`"),
+            ("source IPsrcaddr ipaddress=10.0.0.9", "`--address-source`"),
+            ("ip ocf:heartbeat:IPaddr2 ip=10.0.0.9 meta target-role=Started", "`--address IP`"),
+            ("pcs resource create web systemd:nginx", "`--unit nginx`"),
+            // These agents are accepted, so only their spelling is wrong.
+            ("files Filesystem device=nas:/files directory=/srv fstype=nfs", "agent in full"),
+            ("share exportfs directory=/srv", "agent in full"),
+            ("pcs resource create share ocf:heartbeat:exportfs", "agent in full"),
+        ] {
+            assert!(refusal(given).contains(expected), "{given}: {}", refusal(given));
+        }
+    }
+
+    #[test]
+    fn a_repeated_operation_is_named_as_it_was_typed() {
+        let message = refusal("app op monitor timeout=30 op monitor timeout=60 depth=10");
+        assert!(message.contains("`op monitor` twice") && !message.contains("cman_"), "{message}");
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod listing;
 mod maintenance;
 mod moving;
 pub(crate) mod outages;
+mod pacemaker_words;
 mod placement;
 mod proof;
 mod rebalance;

@@ -6,7 +6,7 @@
 
 mod mount;
 
-use super::agent_option;
+use super::{agent_option, pacemaker_words::Class};
 use cman_config::Step;
 use cman_tool_support::Failure;
 
@@ -17,8 +17,7 @@ pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
         "drbd" => Ok(Step::Drbd(text.trim().to_owned())),
         "mount" => mount::parse(text).map(Step::Mount),
         "agent" => agent_option::parse(text).map(Step::Agent),
-        // Users of Pacemaker write a unit as `systemd:NAME`.
-        _ => Ok(Step::Unit(text.strip_prefix("systemd:").unwrap_or(text).to_owned())),
+        _ => unit(text).map(Step::Unit),
     }?;
     if step.rewrites_routes() {
         return Err(Failure::new(
@@ -27,6 +26,18 @@ pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
         ));
     }
     Ok(step)
+}
+
+/// Parses the value of `--unit`. Users of Pacemaker write a unit as `systemd:NAME`, and get advice
+/// if they use another of its classes.
+fn unit(text: &str) -> Result<String, Failure> {
+    if let Some(name) = text.strip_prefix("systemd:") {
+        return Ok(name.to_owned());
+    }
+    match Class::split(text) {
+        Some((class, name)) => Err(class.refusal("--unit", name)),
+        None => Ok(text.to_owned()),
+    }
 }
 
 /// The value of the option that gives this step. Parameters that are marked as secret are shown as
@@ -38,6 +49,20 @@ pub(super) fn text(step: &Step) -> String {
         Step::Agent(agent) => {
             agent_option::text(agent, |name| agent.marked_secrets().any(|secret| secret == name))
         }
+    }
+}
+
+/// Explains the placeholders in a failure that quotes one of these steps' agents. The nodes replace
+/// the values of parameters with `${NAME}` (KP-39), which looks like a mistake in a shell script.
+pub(crate) fn explain_masked_values(failure: Failure, steps: &[Step]) -> Failure {
+    let parameters = steps.iter().filter_map(Step::agent).flat_map(|agent| &agent.parameters);
+    let mut names = parameters.map(|(name, _)| name);
+    match names.find(|name| failure.sentence.contains(&format!("${{{name}}}"))) {
+        Some(name) => failure.then(&format!(
+            "${{{name}}} stands for the value that you gave as `{name}=`. The agent received that \
+             value, but cman keeps it out of messages in case it contains a password."
+        )),
+        None => failure,
     }
 }
 
@@ -76,6 +101,32 @@ pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_unit_with_a_class_of_pacemaker_is_accepted_or_explained() {
+        assert_eq!(parse("unit", "systemd:apache2"), Ok(Step::Unit("apache2".to_owned())));
+        assert_eq!(parse("unit", "getty@a:b"), Ok(Step::Unit("getty@a:b".to_owned())));
+
+        for (given, expected) in [
+            ("lsb:shipper", "`--unit shipper`"),
+            ("service:shipper", "`--unit shipper`"),
+            ("ocf:heartbeat:mysql password=hush", "`--agent 'ocf:heartbeat:mysql ...'`"),
+            ("stonith:fence_apc", "`cman fence add`"),
+        ] {
+            let message = parse("unit", given).unwrap_err().to_string();
+            assert!(message.contains(expected) && !message.contains("hush"), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_masked_value_is_explained_and_stays_hidden() {
+        let steps = [parse("agent", "apache configfile=/etc/hush port=80").unwrap()];
+        let advice = |sentence| explain_masked_values(Failure::new(sentence, ""), &steps).advice;
+
+        let explanation = advice("${configfile} not found");
+        assert!(explanation.contains("`configfile=`") && !explanation.contains("hush"));
+        assert_eq!(advice("httpd not found"), "");
+    }
 
     #[test]
     fn a_change_drops_no_step_of_another_kind() {

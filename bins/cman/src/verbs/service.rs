@@ -8,7 +8,7 @@ use super::{
     cli::Global, node::configured_name, service_addresses, service_options::SettingOptions,
 };
 use crate::{
-    service::{Services, listing, outages},
+    service::{Services, listing, outages, step_options},
     ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand};
@@ -215,7 +215,8 @@ impl Add {
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(&shell_commands),
         };
-        wait.services(global).add(&service)
+        let outcome = wait.services(global).add(&service);
+        outcome.map_err(|failure| step_options::explain_masked_values(failure, &steps))
     }
 }
 
@@ -246,7 +247,9 @@ impl Set {
         if !has_addresses_or_steps && given.attributes().next().is_none() && unset.is_empty() {
             return Err(Failure::new("No setting was given.", "See `cman help service set`."));
         }
-        wait.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
+        let unset: Vec<_> = unset.iter().map(String::as_str).collect();
+        let outcome = wait.services(global).set(&given, &unset);
+        outcome.map_err(|failure| step_options::explain_masked_values(failure, &steps))
     }
 }
 

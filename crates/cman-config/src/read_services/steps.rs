@@ -107,7 +107,8 @@ fn agent(
     findings: &mut Findings<'_>,
 ) -> Option<Agent> {
     let agent = Agent::new(name.value().trim(), parameters(element, findings));
-    if let Some(help) = built_in_alternative(&agent) {
+    if let Some(kind) = agent.built_in_alternative() {
+        let help = format!("use `--{kind}`, or the element `{kind}`");
         let message =
             format!("the agent {} would hide the service's mount or address from cman", agent.name);
         findings.report(Code::BadService, name.range_value(), message, help);
@@ -124,21 +125,6 @@ fn agent(
     let help = "write the name of a file in /usr/lib/ocf/resource.d/heartbeat, such as exportfs";
     findings.report(Code::BadService, name.range_value(), message, help);
     None
-}
-
-/// For an agent that mounts a disk or adds an address, returns advice on what to use instead.
-///
-/// cman does not understand the parameters of agents. So it could not notice that another service
-/// or a node uses the same disk or address. `Filesystem` is accepted only for a file system without
-/// a block device, such as NFS; `level_without_disk` is `None` for all others.
-fn built_in_alternative(agent: &Agent) -> Option<&'static str> {
-    match agent.name.as_str() {
-        "Filesystem" if agent.level_without_disk().is_none() => {
-            Some("use `--mount`, or the element `mount`")
-        }
-        "IPaddr" | "IPaddr2" | "IPv6addr" => Some("use `--address`, or the element `address`"),
-        _ => None,
-    }
 }
 
 /// Checks the two parameters that are meant for cman itself: the agent's instance name, and the

@@ -2,11 +2,12 @@
 //!
 //! That output reaches the logs, the other nodes, the web page and reports, and any parameter may
 //! contain a password. An ordinary value is replaced by the name of its parameter, so that a
-//! message such as "${configfile} does not exist" can still be understood.
+//! message such as "${configfile} does not exist" can still be understood. An IP address stays,
+//! because it is not a password, and the operator needs it to look into a fault of the network.
 
 use cman_config::{Agent, agent_parameters::is_for_cman};
 use cman_types::secret::{HIDDEN, secrets_within};
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 /// A shorter value is too likely to occur in a message by chance.
 const VALUE_BYTES_MIN: usize = 4;
@@ -18,6 +19,12 @@ const SWITCHES: [&str; 9] = ["0", "1", "auto", "false", "no", "off", "on", "true
 pub fn is_worth_hiding(value: &str, is_secret: bool) -> bool {
     let bytes_min = if is_secret { 1 } else { VALUE_BYTES_MIN };
     value.len() >= bytes_min && !SWITCHES.iter().any(|switch| value.eq_ignore_ascii_case(switch))
+}
+
+/// Whether a text is an IP address, with or without a prefix length.
+fn is_address(text: &str) -> bool {
+    let (address, prefix) = text.split_once('/').unwrap_or((text, "0"));
+    address.parse::<IpAddr>().is_ok() && prefix.parse::<u8>().is_ok()
 }
 
 /// The texts to hide, each with its replacement. They are indexed by their first character, and
@@ -40,7 +47,7 @@ impl Mask {
                 // value.
                 let words = value.split(|c: char| c.is_whitespace() || ",\"'".contains(c));
                 for text in words.chain([value.as_str()]).chain(secrets_within(value)) {
-                    if is_worth_hiding(text, is_secret) {
+                    if is_worth_hiding(text, is_secret) && (is_secret || !is_address(text)) {
                         mask.add(text, &replacement);
                     }
                 }
@@ -104,6 +111,23 @@ mod tests {
         assert_eq!(
             Mask::of([&agent]).apply("main: -u root -pHUSH: /etc/é.conf, line 1: pin 42 is wrong"),
             "main: -u ${options} ${options}: ${config}, line 1: pin *** is wrong"
+        );
+    }
+
+    #[test]
+    fn an_address_is_shown_unless_it_is_marked_as_secret() {
+        let parameters = [
+            ("gateway", "10.9.0.1"),
+            ("destination", "fd09::/64"),
+            ("login", "10.9.0.2/hush"),
+            ("peer", "10.9.0.3"),
+            ("cman_secret", "peer"),
+        ];
+        let agent =
+            Agent::new("a", parameters.map(|(name, value)| (name.into(), value.into())).into());
+        assert_eq!(
+            Mask::of([&agent]).apply("fd09::/64 via 10.9.0.1, 10.9.0.2/hush, 10.9.0.3"),
+            "fd09::/64 via 10.9.0.1, ${login}, ***"
         );
     }
 }
