@@ -176,7 +176,7 @@ impl<'a> Caller<'a> {
                 (Some(status), format!("{action} returned {status}: {reason}"))
             }
             Err(child::Error::Spawn(error)) if error.kind() == ErrorKind::NotFound => {
-                let advice = "check the name, or install resource-agents";
+                let advice = advice_if_missing(self.agent, Path::new(&path));
                 (Some(ocf::NOT_INSTALLED), format!("{path} does not exist; {advice}"))
             }
             Err(child::Error::Spawn(error)) => {
@@ -229,6 +229,18 @@ impl<'a> Caller<'a> {
     }
 }
 
+/// Says what to do about an agent that is not at its `path`. Each *provider* has a directory of
+/// agents, and only those of `heartbeat` come from the package `resource-agents`.
+fn advice_if_missing(agent: &Agent, path: &Path) -> &'static str {
+    let has_provider = path.parent().is_some_and(Path::is_dir);
+    match agent.provider.as_str() {
+        "pacemaker" => "it belongs to Pacemaker, whose own agents mostly do not work without it",
+        _ if has_provider => "check the name against the agents in that directory",
+        "heartbeat" => "install resource-agents",
+        _ => "check the name of the provider, or install the package that has its agents",
+    }
+}
+
 /// Creates the directory for the agent's debug traces so that only root can read it. The traces
 /// contain secrets, and the agent would make the directory readable for everybody. An existing
 /// directory is left as the administrator has set it up.
@@ -245,4 +257,23 @@ fn reason(output: &str) -> Option<&str> {
     let after = |prefix| output.lines().rev().find_map(|line| Some(line.split_once(prefix)?.1));
     let found = after(ocf::REASON_PREFIX).or_else(|| after("ERROR: "));
     found.or_else(|| output.trim().lines().last()).map(|line| line.trim().trim_end_matches('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resource_agents_is_recommended_only_if_it_is_missing_and_would_help() {
+        let advice = |name, directory: &Path| {
+            advice_if_missing(&Agent::new(name, Vec::new()), &directory.join("agent"))
+        };
+        let installed = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let missing = &installed.join("no-such-provider");
+
+        assert_eq!(advice("apache", missing), "install resource-agents");
+        assert!(advice("apahce", installed).starts_with("check the name against"));
+        assert!(advice("ocf:pacemaker:ping", missing).contains("belongs to Pacemaker"));
+        assert!(advice("ocf:acme:app", missing).contains("the package that has its agents"));
+    }
 }

@@ -190,23 +190,26 @@ fn wants_validation(agent: &Agent) -> Result<bool, String> {
 
 /// Applies the timeouts that the parameters of the step set. A timeout below that of the metadata
 /// is ignored, because it could make each stop fail, which gets the node fenced. Returns a
-/// complaint about such a timeout, or an error if a value is not a time at all.
+/// complaint about all such timeouts, or an error if a value is not a time at all.
 fn extend_timeouts(timeouts: &mut Timeouts, agent: &Agent) -> Result<Option<String>, String> {
-    let mut too_short = None;
+    let mut too_short = Vec::new();
     for (name, action) in TIMEOUTS {
         let Some(text) = agent.value(name) else { continue };
         let least = timeouts.of(action);
-        let expected =
-            format!("{name} must be a time such as 300s or 5m, and at least {}s", least.as_secs());
+        // The operator may have written `op ACTION timeout=...`, and never seen the parameter.
+        let expected = format!(
+            "the timeout of {action} must be a time of at least {}s, which is also the default",
+            least.as_secs()
+        );
         match duration(text) {
             Some(given) if given >= least => {
                 timeouts.0.insert(action.to_owned(), given);
             }
-            Some(_) => too_short = Some(expected),
+            Some(_) => too_short.push(expected),
             None => return Err(expected),
         }
     }
-    Ok(too_short)
+    Ok((!too_short.is_empty()).then(|| too_short.join("; ")))
 }
 
 fn is_unique(parameter: Node<'_, '_>) -> bool {

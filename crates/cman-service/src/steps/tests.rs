@@ -267,8 +267,24 @@ fn a_parameter_extends_a_time_limit() {
     assert_eq!(limits("5m"), Ok([20, 300]));
     assert_eq!(limits("1m40s"), Ok([20, 100]));
     for wrong in ["5ms", "5", "0", "", "long"] {
-        assert!(limits(wrong).unwrap_err().ends_with("at least 90s"), "{wrong}");
+        assert!(limits(wrong).unwrap_err().contains("at least 90s"), "{wrong}");
     }
+}
+
+/// Somebody who has pasted `op start timeout=5s` from Pacemaker does not know the parameter that
+/// stores it.
+#[test]
+fn all_short_timeouts_are_named_by_their_actions() {
+    let short =
+        ["cman_start_timeout", "cman_monitor_timeout"].map(|name| (name.into(), "5s".into()));
+    let agent = Agent::new("a", short.into());
+
+    let metadata = ocf::check_metadata(&agent, r#"<action name="monitor" timeout="60"/>"#);
+
+    let complaint = metadata.unwrap().mismatch.unwrap();
+    assert!(complaint.contains("timeout of start must be a time of at least 20s"), "{complaint}");
+    assert!(complaint.contains("timeout of monitor must be a time of at least 60s"), "{complaint}");
+    assert!(!complaint.contains("cman_"), "{complaint}");
 }
 
 #[test]
