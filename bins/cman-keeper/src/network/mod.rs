@@ -133,7 +133,9 @@ impl Network {
         let link = self.link(key).map_err(|error| format!("cannot read the interface: {error}"))?;
         let link = link.ok_or_else(|| interface.as_ref().map_or_else(no_subnet, missing))?;
         if self.is_permanent(*ip, link.index) {
-            return Err(format!("{ip} is a permanent address of the node"));
+            return Err(format!(
+                "the node has {ip} already, by its own settings or another program"
+            ));
         }
         Ok(link)
     }

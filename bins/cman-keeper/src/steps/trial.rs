@@ -56,7 +56,10 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
             // An unclean step, whose probe has failed, is no reason to refuse. Once it is
             // configured, cman will stop it and probe it again.
             Finding::Stopped | Finding::Unclean(_) | Finding::NoResult => {}
-            Finding::Running => return vec![format!("{title} is already active; stop it first")],
+            Finding::Running => {
+                let advice = "stop it first, through Pacemaker if that manages it";
+                return vec![format!("{title} is already active; {advice}")];
+            }
             Finding::Problem(problem) | Finding::TimedOut(problem) => {
                 return vec![format!("{title}: {problem}")];
             }

@@ -5,8 +5,10 @@
 mod probe;
 mod subnets;
 
+use super::pacemaker_words::PAGE;
 use cman_client::Connection;
 use cman_config::ServiceConfig;
+use cman_io::interface::interface_of;
 use cman_service::reports;
 use cman_tool_support::Failure;
 use std::net::IpAddr;
@@ -14,7 +16,7 @@ use std::net::IpAddr;
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
 
 /// Refuses an address that belongs to a node, is the network or broadcast address of a local
-/// subnet, or is in use by another machine. All other problems are left to the validation of the
+/// subnet, or is in use by any machine. All other problems are left to the validation of the
 /// configuration.
 pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<(), Failure> {
     if service.addresses.is_empty() {
@@ -59,12 +61,28 @@ fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure
 
     let subnet_interface = subnet.as_ref().map(|subnet| subnet.interface.as_str());
     let Some(interface) = interface.or(subnet_interface) else { return Ok(()) };
+    let Some(owner) = owner(interface, address) else { return Ok(()) };
+    Err(Failure::new(
+        format!("{address} is in use: {owner} answers for it on {interface}."),
+        format!(
+            "If Pacemaker, keepalived or another program still manages this address, take it out \
+             of that program first: see {PAGE}.\nOtherwise choose a free address. If a proxy \
+             answers for free addresses, use `cman config edit`."
+        ),
+    ))
+}
+
+/// Describes the machine that has an address on the link of this interface, if any does.
+fn owner(interface: &str, address: IpAddr) -> Option<String> {
+    // A machine does not answer its own probe. An address with a label is listed under a name such
+    // as `eth0:1`.
+    let own_interface = interface_of(address).ok().flatten();
+    if own_interface.is_some_and(|own| own.name.split(':').next() == Some(interface)) {
+        return Some("this machine".to_owned());
+    }
+
     // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
     // service may work all the same, so that is not a reason to refuse it.
-    let Ok(Some(owner)) = probe::owner(interface, address) else { return Ok(()) };
-    let owner = owner.map(|byte| format!("{byte:02x}")).join(":");
-    Err(Failure::new(
-        format!("{address} is in use: the machine {owner} answers for it on {interface}."),
-        format!("{ADVICE} If a proxy answers for free addresses, use `cman config edit`."),
-    ))
+    let hardware_address = probe::owner(interface, address).ok()??;
+    Some(format!("the machine {}", hardware_address.map(|byte| format!("{byte:02x}")).join(":")))
 }

@@ -42,6 +42,7 @@ fn the_command_asks_the_network() -> Result<()> {
     cluster.node_mut(3)?.kill()?;
     let lab = cluster.lab();
     lab.ip(1, &["address", "add", "10.99.0.1/24", "dev", "eth0"])?;
+    lab.ip(1, &["address", "add", "10.99.0.51/24", "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "10.99.0.50/24", "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "fd77::50/64", "dev", "eth0", "nodad"])?;
 
@@ -52,6 +53,8 @@ fn the_command_asks_the_network() -> Result<()> {
         ("fd77::", "is the network address"),
         ("10.99.0.50", in_use),
         ("fd77::50", in_use),
+        ("10.99.0.50", "still manages this address"),
+        ("10.99.0.51", "is in use: this machine answers"),
     ] {
         expect_words(
             &answer(&cluster, 1, &format!("service add a --address {address}"))?,
