@@ -78,7 +78,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> Result<(), Failure> {
         Err(text) => {
             // The first paragraph of clap's message is the error, and the rest is advice.
             let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
-            Err(Failure::new(sentence, guesses::hint(args, error.kind()).unwrap_or(advice)))
+            Err(Failure::new(sentence, guesses::hint(args, error).unwrap_or(advice)))
         }
     }
 }

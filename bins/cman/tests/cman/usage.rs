@@ -99,6 +99,22 @@ fn natural_guesses_lead_to_the_right_command() {
 }
 
 #[test]
+fn a_repeated_option_of_a_service_names_the_alternative() {
+    let machine = Machine::new();
+    for (options, alternative) in [
+        ("--check-port 25 --check-port 143", "Test further ports in a command"),
+        ("--check a --check b", "--check 'FIRST && SECOND'"),
+        ("--ready a --ready b", "--ready 'FIRST && SECOND'"),
+        ("--interface eth0 --interface eth1", "@eth1"),
+    ] {
+        for verb in ["add", "set"] {
+            let printed = machine.cman(&format!("service {verb} mail {options}")).failed(1);
+            assert!(printed.contains(alternative), "{printed}");
+        }
+    }
+}
+
+#[test]
 fn the_options_of_a_service_have_headings() {
     let help = Machine::new().cman("service add --help").done();
     for first in ["Addresses:\n      --address ", "Readiness check:\n      --ready "] {
