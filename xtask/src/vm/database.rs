@@ -6,7 +6,13 @@
 
 use super::cluster::{COMMAND_MAX, Cluster, PAIR};
 use anyhow::{Context, Result, bail};
-use cman_e2e::machines::sql_client::{CREATE_TABLE, SqlClient};
+use cman_e2e::{
+    machines::{
+        database::is_major_upgrade,
+        sql_client::{CREATE_TABLE, SqlClient},
+    },
+    page::{self, Section},
+};
 use std::time::{Duration, Instant};
 
 /// The guide that puts PostgreSQL on a shared disk.
@@ -21,6 +27,14 @@ pub(super) const CLIENT: usize = 3;
 /// Lets a client in that namespace log in without a password.
 pub(super) const TRUST_CLIENT: &str =
     "sed -i '1i host all all 10.77.0.103/32 trust' /etc/postgresql/*/main/pg_hba.conf";
+
+/// Returns the blocks of [`DATABASE_PAGE`] that set the database up. The major upgrade needs a
+/// second version of PostgreSQL, and is tested on containers.
+pub(super) fn database_setup() -> Result<Vec<Section>> {
+    let mut sections = page::read(DATABASE_PAGE)?;
+    sections.retain(|section| !is_major_upgrade(section));
+    Ok(sections)
+}
 
 /// Goes before `/psql` or another program of PostgreSQL. It bypasses Debian's wrappers, which are
 /// Perl scripts and take seconds to start in a guest.

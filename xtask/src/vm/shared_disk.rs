@@ -7,7 +7,7 @@
 
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR, partner_of},
-    database::{DATABASE_DISK, DATABASE_PAGE, Database, TRUST_CLIENT, holder},
+    database::{DATABASE_DISK, Database, TRUST_CLIENT, database_setup, holder},
     guides::{self, LONG_TOKEN, is_for_hypervisor},
     load::{Load, MOUNT, seconds},
     scenarios::{formation::SHORT_DELAY, random::check_gfs2},
@@ -39,7 +39,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
 
     // Both guides begin with bare machines, so the steps that they share run only once. The tests
     // on containers run the failover of the guide for PostgreSQL.
-    let mut database = page::read(DATABASE_PAGE)?;
+    let mut database = database_setup()?;
     database.retain(|section| {
         let is_shared = sections.iter().any(|other| other.script == section.script);
         !is_shared && !section.title.ends_with("Test a failover")

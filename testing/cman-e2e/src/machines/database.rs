@@ -75,6 +75,13 @@ fn section(title: &str) -> Result<Section> {
     section.with_context(|| format!("{GUIDE} has no section {title}"))
 }
 
+/// Whether a block of the guide upgrades PostgreSQL. It begins with an older version than the other
+/// blocks install, so it cannot run after them.
+#[must_use]
+pub fn is_major_upgrade(section: &Section) -> bool {
+    section.title == "Major upgrades"
+}
+
 /// Returns the commands of a block, changed so that `cman` asks for no confirmation.
 fn script_with_yes(section: &Section) -> String {
     format!("cman() {{ command cman --yes \"$@\"; }}\n{}", section.typed(""))

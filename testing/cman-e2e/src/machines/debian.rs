@@ -3,7 +3,10 @@
 //! The tests, and the guides in the manual that they follow, are written for Debian 13. Their
 //! scripts are adapted when they run on Debian 12.
 
+use super::Machines;
+use crate::command::run;
 use anyhow::{Result, bail};
+use std::fs;
 
 /// The variable that chooses the release of the machines: `12` or `13`.
 pub const DEBIAN: &str = "CMAN_DEBIAN";
@@ -34,6 +37,31 @@ impl Debian {
             Self::Bookworm => "bookworm",
             Self::Trixie => "trixie",
         }
+    }
+
+    /// Installs packages of this release on the machines in `targets`. The list has to include the
+    /// dependencies that they lack. The machines reach no package server, so the host downloads the
+    /// files.
+    pub fn install(self, machines: &Machines, targets: &[usize], packages: &[&str]) -> Result<()> {
+        let directory = machines.lab().directory().join("downloads");
+        fs::create_dir(&directory)?;
+        // `mmdebstrap` is used only to set apt up for this release, and builds no system.
+        let hook = format!(
+            "--extract-hook=cd '{}' && APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download {}",
+            directory.display(),
+            packages.join(" ")
+        );
+        run("mmdebstrap", &["--quiet", "--variant=extract", &hook, self.suite(), "/dev/null"])?;
+
+        machines.run_on(targets, "mkdir downloads")?;
+        for file in fs::read_dir(&directory)? {
+            let file = file?.path();
+            for &target in targets {
+                machines.copy(target, &file, "root/downloads")?;
+            }
+        }
+        machines.run_on(targets, "dpkg --install downloads/*.deb; rm -r downloads")?;
+        Ok(fs::remove_dir_all(directory)?)
     }
 
     /// Adapts a script that was written for Debian 13, or its expected output, to this release.

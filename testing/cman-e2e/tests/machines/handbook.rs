@@ -6,7 +6,7 @@
 //! the situations that the sections are about, such as a power cut.
 
 use crate::{cluster, installed, installed_from, wait_for_members};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{Machines, PACKAGE, debian::Debian, from_environment, watchdog::FAKE_WATCHDOG},
@@ -112,6 +112,25 @@ fn stable_text(text: &str) -> String {
         previous = word;
     }
     stable
+}
+
+/// Runs a block once, and compares its output with the page. `members` are the machines that the
+/// page means by "every machine". This is for tests whose machines do not belong to a [`Reader`].
+pub(crate) fn follow_once(machines: &Machines, members: &[usize], step: &Step) -> Result<()> {
+    let Step { section, shown } = step;
+    let places = match section.place {
+        Place::Every => members,
+        Place::One(machine) => &[machine],
+    };
+    let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(""));
+    let printed = machines.run_on(places, &script);
+    let printed = printed.with_context(|| format!("in section {:?}", section.title))?.concat();
+    println!("{}{printed}", section.script);
+
+    match missing_line(shown, &printed) {
+        Some(line) => bail!("{:?} shows {line:?}, but:\n{printed}", section.title),
+        None => Ok(()),
+    }
 }
 
 /// A reader who follows one page after the other.

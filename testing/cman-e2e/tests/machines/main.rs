@@ -25,6 +25,8 @@ mod interruptions;
 mod jobs;
 mod local_users;
 mod maintenance;
+mod major_upgrade;
+mod migration;
 mod other_packages;
 mod overlap;
 mod pacemaker;

@@ -5,7 +5,7 @@ use crate::handbook::{Reader, by_section, steps, tests_the_watchdog};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
     BASE, PACKAGE,
-    database::{Database, SERVERS, TRACES},
+    database::{Database, SERVERS, TRACES, is_major_upgrade},
     disk_path::DiskPath,
     from_environment,
     overlaps::OverlapWatch,
@@ -36,7 +36,9 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
     reader.machines.run_on(&PAIR, "ln -s /dev/shared /dev/disk/by-partlabel/db")?;
     let watch = OverlapWatch::start(&reader.machines, &PAIR);
 
-    for (title, steps) in by_section(&steps("postgresql")?) {
+    let mut steps = steps("postgresql")?;
+    steps.retain(|step| !is_major_upgrade(&step.section));
+    for (title, steps) in by_section(&steps) {
         if title == "4. Create the cluster and its witness" {
             reader.machines.run_on(&PAIR, FAKE_WATCHDOG)?;
         } else if NEED_A_VIRTUAL_MACHINE.contains(&title) {

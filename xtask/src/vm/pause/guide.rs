@@ -4,7 +4,7 @@
 use super::pair::{HYPERVISOR, HostedPair};
 use crate::vm::{
     cluster::PAIR,
-    database::{DATABASE_PAGE, TRUST_CLIENT},
+    database::{TRUST_CLIENT, database_setup},
     guides::{self, set_poll},
     load::seconds,
     suite::Outcome,
@@ -12,7 +12,7 @@ use crate::vm::{
 use anyhow::Result;
 use cman_e2e::{
     lab::Lab,
-    page::{self, FAKE_MAIL, Section},
+    page::{FAKE_MAIL, Section},
 };
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ const RARE_CHECKS: &str = "--check-interval 20s --check-timeout 60s --check-grac
 
 /// The blocks of the guide that install packages, and the others.
 pub(in crate::vm) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
-    guides::adapt_and_split(page::read(DATABASE_PAGE)?)
+    guides::adapt_and_split(database_setup()?)
 }
 
 /// Takes two bare guests to a running database, and through the failover that ends the guide.
@@ -87,13 +87,16 @@ fn follow(pair: &mut HostedPair<'_, '_>, step: &Section) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::vm::database::DATABASE_PAGE;
+    use cman_e2e::page;
 
     /// A block that does not say on which machine it runs is not read, and would go untested.
     #[test]
     fn every_block_of_the_guide_is_run() {
         let (installation, steps) = pages().unwrap();
         let guide = include_str!("../../../../docs/manual/postgresql.md");
-        assert_eq!(installation.len() + steps.len(), guide.matches("```sh").count());
+        let (setup, _) = guide.split_once("## Major upgrades").unwrap();
+        assert_eq!(installation.len() + steps.len(), setup.matches("```sh").count());
     }
 
     /// Only the guide for PostgreSQL is followed with a hypervisor, so the others must not differ.
