@@ -402,6 +402,12 @@ impl Cluster {
         reply.map(|reply| reply.paths).unwrap_or_default()
     }
 
+    /// Whether a daemon runs here, and has no quorum.
+    #[must_use]
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        self.membership().is_some_and(|membership| !membership.quorate)
+    }
+
     /// Who is a member now; `None` if no daemon answers here.
     #[must_use]
     pub(crate) fn membership(&self) -> Option<Membership> {

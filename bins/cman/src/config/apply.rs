@@ -54,7 +54,7 @@ pub(crate) fn run(
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
 
         let mut answer = if differences.is_empty() {
-            change::unchanged()
+            change::unchanged_in(cluster)
         } else if is_dry_run {
             let messages = dry_run_warnings(cluster, &present, &after);
             Answer { messages, ..Answer::new("", DryRunJson { schema: Schema, changed: true }) }

@@ -91,7 +91,7 @@ pub(crate) fn finish(
 ) -> Result<Answer, Failure> {
     // An output file is written even if the content is the same.
     if files.output.is_none() && edited.bytes == old.bytes() {
-        return Ok(unchanged());
+        return Ok(if files.input.is_some() { unchanged() } else { unchanged_in(cluster) });
     }
 
     // Text that was copied from redacted output would replace a secret with `***`.
@@ -157,6 +157,20 @@ struct Unchanged {
 pub(crate) fn unchanged() -> Answer {
     let answer = Answer::new("", Unchanged { changed: false, schema: Schema });
     Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer }
+}
+
+/// The result of a change that this node's configuration did not need. A node without quorum may
+/// have missed a newer configuration, which does need the change.
+pub(crate) fn unchanged_in(cluster: &Cluster) -> Answer {
+    let mut answer = unchanged();
+    if cluster.lacks_quorum() {
+        answer.messages.push(
+            "This node has no quorum, so the cluster may have a newer configuration. To be sure, \
+             repeat the command on a node with quorum."
+                .to_owned(),
+        );
+    }
+    answer
 }
 
 /// Where a changed configuration went.

@@ -40,6 +40,15 @@ struct Ended {
 impl End {
     pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
         let mut daemon = common.connect_admin()?;
+        // The others may have begun a maintenance of which this node knows nothing.
+        if cluster.lacks_quorum() {
+            return Err(Failure::new(
+                "This node has no quorum, so it cannot end a maintenance, or tell whether there \
+                 is one.",
+                "Run the command on a node with quorum.",
+            ));
+        }
+
         let deadline = Deadline::after(Some(self.timeout));
         let services = Services::new(common, cluster, self.timeout);
         let mut answer = services.end_maintenance(!self.no_wait)?;

@@ -120,7 +120,7 @@ impl Services<'_> {
             ));
         }
 
-        let mut answer = change::unchanged();
+        let mut answer = change::unchanged_in(&self.cluster);
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         let snapshot = Snapshot::read(&mut daemon)?;
         if snapshot.is_quorate {

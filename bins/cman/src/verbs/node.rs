@@ -124,7 +124,7 @@ impl NodeVerb {
 
                 // Repeating the command is not an error.
                 if cman_edit::has_node(&current, &node) {
-                    return global.print(change::unchanged());
+                    return global.print(change::unchanged_in(&global.cluster()));
                 }
                 let add = |file: &_| cman_edit::add_node(file, &node);
                 global.print(change::run(&global.cluster(), &Files::default(), add)?)

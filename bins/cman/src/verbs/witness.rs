@@ -63,7 +63,9 @@ fn remove(global: &Global) -> Result<(), Failure> {
     let cluster = global.cluster();
     let file = cluster.configuration()?.config;
     let config = cman_config::parse(file.name(), file.bytes())?.config;
-    let Some(witness) = &config.witness else { return global.print(change::unchanged()) };
+    let Some(witness) = &config.witness else {
+        return global.print(change::unchanged_in(&cluster));
+    };
 
     global.confirm(effect_of_removal(&config))?;
     global.print(remove::run(&global.common, &cluster, &file, witness)?)

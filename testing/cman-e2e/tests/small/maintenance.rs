@@ -422,6 +422,21 @@ fn a_maintenance_ends_by_itself_but_not_during_an_outage() -> Result<()> {
     expect_words(&web.fixture.run(3, "log")?, &["maintenance begins, until", "(cable)"])
 }
 
+/// n3 is cut off while the others begin a maintenance and drain n2. Its own configuration has
+/// neither, so it must not claim that there is nothing to undo.
+#[test]
+fn a_node_without_quorum_does_not_claim_that_there_is_nothing_to_undo() -> Result<()> {
+    let mut web = WebCluster::three()?;
+    web.fixture.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+    web.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
+    web.fixture.run(1, "--yes node drain n2")?;
+    web.fixture.run(1, "maintenance begin --service web")?;
+
+    refused(&mut web.fixture.cman(3, "maintenance end")?, EXIT_ERROR, &["has no quorum"])?;
+    let resumed = printed(&bounded(&mut web.fixture.cman(3, "node resume n2")?, BOUND)?);
+    expect_words(&resumed, &["may have a newer configuration"])
+}
+
 /// The maintenance is stored in the configuration. Applying a copy of the configuration must
 /// neither end a maintenance nor bring one back (MT-05).
 #[test]
