@@ -180,9 +180,12 @@ mod tests {
     use super::*;
     use crate::events::{
         outages::tests::sample_outages,
+        overlaps::tests::sample_overlap,
         test_support::{peer, status},
     };
-    use cman_diagnosis::{Waits, announcement::DeviceState, outages::SharedOutages};
+    use cman_diagnosis::{
+        Waits, announcement::DeviceState, outages::SharedOutages, overlaps::SharedOverlaps,
+    };
     use std::time::Duration;
 
     fn id(node: u32) -> NodeId {
@@ -238,6 +241,15 @@ mod tests {
             ..Announcement::default()
         };
         assert_alike(&sample, include_str!("../../../testing/releases/0.6.0/announcement.txt"));
+    }
+
+    #[test]
+    fn the_announcement_of_release_0_7_0_is_read_and_written_alike() {
+        let sample = Announcement {
+            overlaps: Some(SharedOverlaps { digest: 7, page: vec![sample_overlap()] }),
+            ..Announcement::default()
+        };
+        assert_alike(&sample, include_str!("../../../testing/releases/0.7.0/announcement.txt"));
     }
 
     /// A later release may add fields (AN-02). Each field has a tag byte, a 32-bit length and a

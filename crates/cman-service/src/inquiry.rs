@@ -238,6 +238,22 @@ mod tests {
         assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
     }
 
+    #[test]
+    fn the_question_of_release_0_7_0_is_written_alike() {
+        let question = Question::Check(CheckTrial {
+            service: "db".into(),
+            command: None,
+            port: Some(80),
+            timeout: Duration::from_secs(2),
+            client: Some(2),
+        });
+
+        let requests = question.to_requests(&name("1.7").unwrap());
+        let written = requests.iter().map(|terms| format!("{} {}", terms.rank, terms.note));
+        let stored = include_str!("../../../testing/releases/0.7.0/questions.txt");
+        assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
+    }
+
     /// Reads a request both as a question and as a line of an answer.
     fn read(terms: &LockTerms) -> (Option<Question>, Option<Line>) {
         assert!(!terms.is_candidate, "the request must not be able to win a lock");

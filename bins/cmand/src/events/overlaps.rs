@@ -114,28 +114,31 @@ fn load(path: &Path) -> Option<OverlapLog> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    /// The file as the first release with this format writes it. Later releases must read it.
-    const FORMAT_1: &str = "cman-overlaps-1\nfcec9d2b AQJkYgcACQEBAg==\n";
-
-    /// An alarm must survive an upgrade (OU-07).
-    #[test]
-    fn the_file_of_format_1_is_read_and_written_alike() {
-        let overlap = Overlap {
+    /// The record in the samples of release 0.7.0.
+    pub(crate) fn sample_overlap() -> Overlap {
+        Overlap {
             name: "db".to_owned(),
             token: 7,
             is_cleared: false,
             at: 9,
             old_node: 1,
             successor: Some(2),
-        };
-        let directory = tempfile::tempdir().unwrap();
-        std::fs::write(directory.path().join(FILE), FORMAT_1).unwrap();
+        }
+    }
 
-        let overlaps = Overlaps::new(Some(directory.path()));
-        assert_eq!(overlaps.log().get("db"), Some(&overlap));
-        assert!(FORMAT_1.ends_with(&checked_line::encode(&overlaps.log().stored())));
+    /// An alarm must survive an upgrade (OU-07).
+    #[test]
+    fn the_file_of_release_0_7_0_is_read_and_written_alike() {
+        let stored = Path::new("../../testing/releases/0.7.0/overlaps");
+        let log = load(stored).unwrap();
+        assert_eq!(log.get("db"), Some(&sample_overlap()));
+
+        let directory = tempfile::tempdir().unwrap();
+        let written = directory.path().join(FILE);
+        FORMAT.write(&written, &checked_line::encode(&log.stored())).unwrap();
+        assert_eq!(std::fs::read(written).unwrap(), std::fs::read(stored).unwrap());
     }
 }

@@ -1,10 +1,10 @@
-//! Pins the bytes of the messages that versions 0.3.0 and 0.6.0 of cman added, most of which belong
-//! to locks. Nodes of different versions work together during an upgrade, so each later version
-//! must write the same bytes, and read the same messages from them (G-27).
+//! Pins the bytes of the messages that versions 0.3.0, 0.6.0 and 0.7.0 of cman added, most of which
+//! belong to locks. Nodes of different versions work together during an upgrade, so each later
+//! version must write the same bytes, and read the same messages from them (G-27).
 //!
 //! These tests are not next to those of the other messages, because they need private fields.
 
-use super::*;
+use super::{takeovers::AgedGrant, *};
 use crate::{
     fencing::{LastSeen, ViewHistory},
     message::{
@@ -14,11 +14,14 @@ use crate::{
     pauses::Channel,
 };
 use cman_types::{Epoch, GroupName};
+use core::time::Duration;
 
 const WRITTEN_BY_0_3_0: &str =
     include_str!("../../../../testing/releases/0.3.0/service-messages.txt");
 const WRITTEN_BY_0_6_0: &str =
     include_str!("../../../../testing/releases/0.6.0/service-messages.txt");
+const WRITTEN_BY_0_7_0: &str =
+    include_str!("../../../../testing/releases/0.7.0/service-messages.txt");
 
 fn node() -> NodeId {
     NodeId::new(3).unwrap()
@@ -96,4 +99,13 @@ fn the_messages_of_release_0_6_0_are_read_and_written_alike() {
     ];
 
     assert_alike(samples, WRITTEN_BY_0_6_0);
+}
+
+#[test]
+fn the_messages_of_release_0_7_0_are_read_and_written_alike() {
+    let mut snapshots = empty_snapshots();
+    snapshots.aged_grants.insert(name(), AgedGrant { token: 9, age: Duration::from_secs(2) });
+    let samples = vec![("snapshot-grants", Message::Snapshots(Box::new(snapshots)))];
+
+    assert_alike(samples, WRITTEN_BY_0_7_0);
 }

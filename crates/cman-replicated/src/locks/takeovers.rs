@@ -30,8 +30,8 @@ const LOCKS_MAX: usize = 256;
 /// A grant as its node reports it in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct AgedGrant {
-    token: u64,
-    age: Duration,
+    pub(super) token: u64,
+    pub(super) age: Duration,
 }
 
 record!(AgedGrant { token: u64, age: Duration });
