@@ -79,10 +79,11 @@ impl Jobs<'_> {
     /// A supervisor that ends an agent when `holds` becomes false, or when the daemon does not
     /// answer.
     fn supervisor_while(&self, holds: impl Fn(&FencingStatus) -> bool) -> impl Supervisor {
-        move |_| {
-            let status = claim::status(&self.request.run_dir).filter(&holds);
-            status.map(drop).ok_or_else(|| "the cluster has changed".to_owned())
-        }
+        until_first_error(move || match claim::status(&self.request.run_dir) {
+            Some(status) if holds(&status) => Ok(()),
+            Some(_) => Err("the cluster has changed".to_owned()),
+            None => Err("the daemon does not answer".to_owned()),
+        })
     }
 
     /// A supervisor that ends a routine query as soon as any node is being fenced. A device may
@@ -374,5 +375,34 @@ impl Jobs<'_> {
         let mut runner = self.runner(&target, self.messages);
         let result = runner.unfence(&mut self.supervisor_while(holds));
         result.map_err(|failure| failure.sentence.trim_end_matches('.').to_owned())
+    }
+}
+
+/// A supervisor that runs `check` until it fails, and from then on repeats that error. So a caller
+/// can find out afterwards that the supervisor has ended an agent, and does not blame the device.
+fn until_first_error(mut check: impl FnMut() -> Result<(), String>) -> impl Supervisor {
+    let mut last_result = Ok(());
+    move |_: Moment| {
+        if last_result.is_ok() {
+            last_result = check();
+        }
+        last_result.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a daemon that is slow for a moment would cause an alarm about a working device.
+    #[test]
+    fn a_supervisor_remembers_that_it_has_ended_an_agent() {
+        let silence = Err("the daemon does not answer".to_owned());
+        let mut answers = [Ok(()), silence.clone(), Ok(())].into_iter();
+        let mut supervisor = until_first_error(|| answers.next().unwrap());
+
+        assert_eq!(supervisor.check(Moment::Before), Ok(()));
+        assert_eq!(supervisor.check(Moment::During), silence);
+        assert_eq!(supervisor.check(Moment::During), silence);
     }
 }
