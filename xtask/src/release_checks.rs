@@ -74,7 +74,12 @@ impl Part {
                 "cargo xtask machines test --long",
                 "cargo xtask test --long",
             ],
-            Self::Trial => &["cargo xtask trial --minutes 10 three bucket disk"],
+            Self::Trial => &[
+                "cargo xtask trial --minutes 10 three bucket disk",
+                // Two cores cannot emulate both pairs at once.
+                "cargo xtask trial --minutes 10 hypervisor",
+                "cargo xtask trial --minutes 10 san",
+            ],
             // The scenarios `guard` and `poweroff` are left out because others cover them: `--san`
             // and `--disk` also fence by the watchdog, and `shutdown` also switches guests off.
             Self::Vm => &[

@@ -8,7 +8,7 @@
 use super::{
     agent::Finished,
     guest::{Guest, NETWORKS, Report, text},
-    image::Image,
+    image::{Image, Storage},
     patience::Patience,
     power::Power,
 };
@@ -119,13 +119,22 @@ impl<'a> Cluster<'a> {
     /// Starts these guests and waits until they accept commands.
     pub(super) fn boot(&mut self, numbers: &[usize]) -> Result<()> {
         for &number in numbers {
-            let guest = self.guests.get_mut(number - 1).context("no such guest")?;
-            guest.start(&self.lab, &self.image)?;
+            self.switch_on(number)?;
         }
         for &number in numbers {
             self.wait("a guest boots", BOOT_MAX, |cluster| cluster.guest(number)?.has_booted())?;
         }
         Ok(())
+    }
+
+    /// Starts a guest, without waiting for it.
+    pub(super) fn switch_on(&mut self, number: usize) -> Result<()> {
+        let guest = self.guests.get_mut(number - 1).context("no such guest")?;
+        guest.start(&self.lab, &self.image)
+    }
+
+    pub(super) const fn storage(&self) -> Storage {
+        self.image.storage
     }
 
     /// Whether the QEMU of a guest is running. It ends when the guest is reset, too.

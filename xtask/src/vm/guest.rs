@@ -220,6 +220,11 @@ impl Guest {
         self.tell_monitor(&[format!("set_link lan{network} {state}")])
     }
 
+    /// Limits the throughput of its first shared disk. 0 means no limit.
+    pub(super) fn limit_shared_disk(&self, bytes_per_second: u64) -> Result<()> {
+        self.tell_monitor(&[format!("block_set_io_throttle disk1 {bytes_per_second} 0 0 0 0 0")])
+    }
+
     /// Pauses the guest as a hypervisor does. Unlike SIGSTOP for QEMU, this also stops its clock
     /// and its watchdog.
     pub(super) fn pause(&self) -> Result<()> {

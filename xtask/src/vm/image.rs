@@ -185,7 +185,7 @@ pub(super) fn build(
 }
 
 /// Returns the directory of the base system, and builds it unless it is cached.
-fn base() -> Result<PathBuf> {
+pub(super) fn base() -> Result<PathBuf> {
     // Put only these drivers into the initramfs.
     let drivers = format!(
         "mkdir -p \"$1/usr/share/initramfs-tools/modules.d\" \"$1/etc/initramfs-tools/conf.d\"

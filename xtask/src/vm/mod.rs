@@ -14,6 +14,8 @@
 //! | [`san`] | `--san` | two with iSCSI, multipath, SCSI reservations and BMCs |
 //! | [`pause`] | `--pause` | two with PostgreSQL, of which the active one is paused |
 //!
+//! [`trial`] is not a suite. It provides the guests for `cargo xtask trial`.
+//!
 //! The suites share these modules:
 //!
 //! | module | content |
@@ -44,6 +46,7 @@ mod san;
 mod scenarios;
 mod shared_disk;
 mod suite;
+pub(crate) mod trial;
 mod witness;
 
 use crate::{dist, interrupt::Interrupt, machines, packages};

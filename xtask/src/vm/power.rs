@@ -11,7 +11,10 @@ use std::{
     io::{BufRead, BufReader, Write},
     os::unix::net::UnixStream,
     process::{Child, Command},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        mpsc::{self, Receiver, Sender},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -25,6 +28,14 @@ pub(super) struct Request {
     pub(super) done: Option<Instant>,
 }
 
+/// A command of `virsh` that does not concern the power switches.
+#[derive(Debug)]
+pub(super) struct ForwardedRequest {
+    pub(super) line: String,
+    /// Takes whether the command has succeeded.
+    pub(super) success: Sender<bool>,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The QEMU process of each guest, indexed by its number. Index 0 is unused.
@@ -34,6 +45,7 @@ struct State {
     /// Whether requests to fence have to wait.
     is_holding: bool,
     requests: Vec<Request>,
+    forwarded: Option<Sender<ForwardedRequest>>,
 }
 
 /// The power switches of all guests. Clones share the same state.
@@ -77,6 +89,32 @@ impl Power {
         let mut state = self.state();
         let child = state.guests.get_mut(guest)?.as_mut()?;
         matches!(child.try_wait(), Ok(None)).then(|| child.id())
+    }
+
+    /// Whether a guest has ended without being switched off. QEMU does that at a reset.
+    pub(super) fn has_ended_by_itself(&self, guest: usize) -> bool {
+        let mut state = self.state();
+        let child = state.guests.get_mut(guest).and_then(Option::as_mut);
+        child.is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))))
+    }
+
+    /// Returns the channel on which the other commands of `virsh` arrive from now on.
+    pub(super) fn forward_other_requests(&self) -> Receiver<ForwardedRequest> {
+        let (sender, receiver) = mpsc::channel();
+        self.state().forwarded = Some(sender);
+        receiver
+    }
+
+    /// Passes a request to that channel, and returns whether it was carried out.
+    fn forward(&self, line: &str) -> bool {
+        let (success, answer) = mpsc::channel();
+        let request = ForwardedRequest { line: line.to_owned(), success };
+        let is_sent = self
+            .state()
+            .forwarded
+            .as_ref()
+            .is_some_and(|forwarded| forwarded.send(request).is_ok());
+        is_sent && answer.recv() == Ok(true)
     }
 
     /// The processes of all guests that run.
@@ -127,6 +165,9 @@ impl Power {
 
     /// Obeys a request such as `off 10.0.9.3` or `state n3`, which both mean guest 3.
     fn answer(&self, line: &str) -> &'static str {
+        if let Some(command) = line.strip_prefix("virsh ") {
+            return if self.forward(command) { "done" } else { "failed" };
+        }
         let guest = line.rsplit_once(['.', 'n']).and_then(|(_, number)| number.trim().parse().ok());
         let Some(guest) = guest else { return "failed" };
         if line.starts_with("state") {

@@ -138,14 +138,6 @@ impl Database {
         Ok(())
     }
 
-    /// Puts a new machine in the place of a server that is off, and follows the guide for it.
-    pub fn renew(&self, server: usize) -> Result<()> {
-        self.machines.renew(server)?;
-        self.restore_power(server)?;
-        self.disk.give_to(&self.machines, &[server])?;
-        self.set_up(&[server])
-    }
-
     /// The machines that may run the database.
     #[must_use]
     pub fn servers(&self) -> &[usize] {
@@ -198,14 +190,6 @@ impl Database {
         for server in &self.servers {
             self.machines.run(1, &format!("cman --yes fence remove n{server} mock-n{server}"))?;
         }
-        Ok(())
-    }
-
-    /// Changes the settings of the existing service to those of the guide.
-    pub fn update_service(&self) -> Result<()> {
-        let script =
-            script_with_yes(&section("Add the service")?).replace("service add", "service set");
-        self.machines.run(1, &script)?;
         Ok(())
     }
 

@@ -5,10 +5,10 @@
 //! row, and its shortest timeout for a connection is 2 s.
 
 use crate::lab::Lab;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use std::{
     collections::BTreeSet,
-    io::{ErrorKind, Read, Write},
+    io::{BufReader, ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -31,8 +31,6 @@ pub const CREATE_TABLE: &str = "CREATE TABLE numbers (number bigint PRIMARY KEY)
 
 /// The body of the startup message: version 3.0 of the protocol, and the user.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
-/// The message with which the server asks for the next query.
-const READY: &[u8] = b"Z\0\0\0\x05I";
 /// The end of the answer if the row was inserted, and no transaction is open.
 const COMMITTED: &[u8] = b"INSERT 0 1\0Z\0\0\0\x05I";
 
@@ -111,34 +109,65 @@ impl SqlClient {
 
 /// A connection that stays open, as that of an application does. A restart of the server ends it.
 #[derive(Debug)]
-pub struct SqlSession(TcpStream);
+pub struct SqlSession(BufReader<TcpStream>);
 
 impl SqlSession {
     /// Connects from the network of a machine.
     pub fn open(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
-        let stream =
-            lab.within(machine, || Ok(TcpStream::connect_timeout(&server, SESSION_TIMEOUT)?))?;
-        stream.set_read_timeout(Some(SESSION_TIMEOUT))?;
-        let mut session = Self(stream);
+        lab.within(machine, || Self::connect(server, SESSION_TIMEOUT, SESSION_TIMEOUT))
+    }
+
+    /// Connects from the network of this thread.
+    pub fn connect(
+        server: SocketAddr,
+        connect_timeout: Duration,
+        answer_timeout: Duration,
+    ) -> Result<Self> {
+        let stream = TcpStream::connect_timeout(&server, connect_timeout)?;
+        stream.set_read_timeout(Some(answer_timeout))?;
+        let mut session = Self(BufReader::new(stream));
         session.exchange(&message(b"", STARTUP)?)?;
         Ok(session)
     }
 
     /// Runs a query, to check that the session still works.
     pub fn check(&mut self) -> Result<()> {
-        self.exchange(&message(b"Q", b"SELECT 1\0")?)
+        self.query("SELECT 1").map(drop)
     }
 
-    fn exchange(&mut self, request: &[u8]) -> Result<()> {
-        self.0.write_all(request)?;
-        let mut answer = Vec::new();
-        let mut buffer = [0; 1024];
-        while !answer.ends_with(READY) {
-            let length = self.0.read(&mut buffer)?;
-            ensure!(length > 0, "the server has ended the session");
-            answer.extend_from_slice(&buffer[..length]);
+    /// Runs a statement whose result has at most one column, and returns its rows. When this
+    /// returns, the statement has been committed.
+    pub fn query(&mut self, statement: &str) -> Result<Vec<String>> {
+        self.exchange(&message(b"Q", format!("{statement}\0").as_bytes())?)
+    }
+
+    /// Sends a request, and reads messages until the server is ready for the next one.
+    fn exchange(&mut self, request: &[u8]) -> Result<Vec<String>> {
+        // A row begins with the number of its columns, and the length of the first one.
+        const ROW_HEADER_BYTES: usize = 6;
+
+        self.0.get_mut().write_all(request)?;
+        let mut rows = Vec::new();
+        loop {
+            let mut header = [0; 5];
+            self.0.read_exact(&mut header).context("the server does not answer")?;
+            let [kind, length @ ..] = header;
+            let mut body =
+                vec![0; usize::try_from(u32::from_be_bytes(length))?.saturating_sub(length.len())];
+            self.0.read_exact(&mut body)?;
+
+            match kind {
+                b'Z' => return Ok(rows),
+                b'D' => {
+                    rows.push(String::from_utf8(body.split_off(ROW_HEADER_BYTES.min(body.len())))?)
+                }
+                b'E' => bail!(
+                    "the server reports: {}",
+                    String::from_utf8_lossy(&body).replace('\0', " ")
+                ),
+                _ => {}
+            }
         }
-        Ok(())
     }
 }
 

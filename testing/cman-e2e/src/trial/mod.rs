@@ -1,263 +1,204 @@
-//! A trial in the manner of Jepsen: a client writes to PostgreSQL, and a job runs under `cman run`,
-//! while a seed chooses faults and commands.
+//! The *trial*: PostgreSQL and a job run under cman, while a seed chooses faults and commands that
+//! overlap. It is judged from the outside, in the manner of Jepsen.
 //!
-//! The judge sees only the client, the processes, the mounts and the addresses. Two writers or a
-//! lost row end the trial. A needless reset, or an outage that is longer than promised, is
-//! recorded, and fails it at the end.
+//! The trial runs in the same way on any [`Testbed`]: on servers or virtual machines that it
+//! reaches by SSH, and on containers. It destroys data there.
 //!
 //! | module | content |
 //! |---|---|
-//! | `plan` | the events that a seed chooses |
-//! | `site` | the machines, and how they are set up |
-//! | `actions` | causes the faults, and gives the commands |
-//! | `reports` | compares the history and the alerts with the client |
-//! | `plot` | the picture of events and outages |
+//! | `testbed`, `ssh`, `containers` | the machines, and what can be done to them |
+//! | `servers`, `process` | running scripts on them |
+//! | `inspection`, `setup` | refusing machines that are in use; following the guide |
+//! | `action`, `plan` | the faults and their limits; the episodes that a seed chooses |
+//! | `faults`, `repairs`, `recovery` | causing the faults, ending them, and waiting for the cluster |
+//! | `client`, `observer` | the evidence: acknowledged rows, and what runs where |
+//! | `judge` | whether the data was safe |
+//! | `self_reports` | whether cman's history and alerts agree with the client |
+//! | `run` | the course of the episodes |
+//! | `report`, `plot` | the files that a trial writes |
 
-mod actions;
+mod action;
+mod client;
+mod containers;
+mod faults;
+mod inspection;
+mod judge;
+mod observer;
 mod plan;
 mod plot;
-mod reports;
-mod site;
+mod process;
+mod recovery;
+mod repairs;
+mod report;
+mod run;
+mod self_reports;
+mod servers;
+mod setup;
+mod ssh;
+mod testbed;
 
-pub use plan::Shape;
+pub use containers::{Containers, Shape};
+pub use ssh::SshMachines;
+pub use testbed::{Operation, Settings, Testbed};
 
-use crate::machines::{
-    database::{ADDRESS, FenceDevice, TRACES, WAIT_MAX},
-    overlaps::{OverlapWatch, Reader},
-};
+use crate::machines::sql_client::CREATE_TABLE;
+use action::Action;
 use anyhow::{Context, Result, ensure};
-use plan::{Action, Limits, USUAL_LENGTH_MAX};
-use reports::Reports;
-use site::{JOB, Site};
+use client::Client;
+use cman_lab::interrupt::Interrupt;
+use observer::Observer;
+use plan::Plan;
+use repairs::Repairs;
+use report::Report;
+use run::Run;
+use self_reports::SelfReports;
+use servers::{Servers, WAIT_MAX};
+use setup::Setup;
 use std::{
-    fmt, fs,
-    ops::Range,
+    fs,
     path::Path,
-    thread::sleep,
+    thread,
     time::{Duration, Instant},
 };
 
-/// A power switch takes about as long as IPMI. It fails if the machine still runs, and the takeover
-/// must then come no later than with the watchdog alone.
-const SLOW_SWITCH: FenceDevice = FenceDevice::Confirms(Duration::from_secs(5));
-
-/// The service as the guide of release 0.5.0 adds it, except for its address.
-const SERVICE_OF_RELEASE: &str = r#"service add db --mount /dev/disk/by-partlabel/db:/srv/db \
-    --unit postgresql@17-main --check-port 5432 --check \
-    "setpriv --reuid postgres psql -Xc \"SELECT pg_logical_emit_message(true, 'cman', 'check')\"""#;
-
 /// What a trial runs.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Trial<'a> {
-    /// The cluster.
-    pub shape: Shape,
-    /// Chooses the events.
+    /// Goes before each line that the trial prints.
+    pub title: &'a str,
+    /// Chooses the episodes.
     pub seed: u64,
-    /// No event begins after this time.
+    /// No episode begins after this time.
     pub length: Duration,
-    /// The time for the stop and the start of PostgreSQL, which cman does not promise.
-    pub allowance: Duration,
-    /// The file system of the machines.
-    pub base: &'a Path,
-    /// The package under test.
+    /// The names of the only faults and commands to use. If it is empty, all are used.
+    pub only: &'a [String],
+    /// The Debian package under test.
     pub package: &'a Path,
-    /// The package of release 0.5.0, if the trial begins with the upgrade from it.
+    /// The package of an earlier release, if the trial begins with the upgrade from it.
     pub release: Option<&'a Path>,
-    /// The directory for `plot.svg` and `journals.txt`.
+    /// The directory for the report.
     pub output: &'a Path,
 }
 
-/// An event, and what the client saw of it.
-#[derive(Debug)]
-struct Record {
-    name: String,
-    is_command: bool,
-    /// From the beginning of the trial.
-    time: Range<Duration>,
-    /// The sum of all outages since the end of the last record.
-    outage: Duration,
-    outage_max: Duration,
-    /// The servers that their watchdogs have reset without need.
-    needless_resets: Vec<usize>,
-}
-
-impl fmt::Display for Record {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, time, outage, outage_max, .. } = self;
-        let start = time.start.as_secs();
-        write!(out, "{name} at {start}s: outage {outage:.1?} of at most {outage_max:.1?}")?;
-        self.needless_resets.iter().try_for_each(|server| write!(out, "; n{server} was reset"))
-    }
-}
-
-/// A trial that runs.
-struct Run<'a> {
-    trial: &'a Trial<'a>,
-    watch: OverlapWatch,
-    site: Site,
-    began: Instant,
-    /// The end of the last record.
-    judged_until: Instant,
-    records: Vec<Record>,
-}
-
 impl Trial<'_> {
-    /// Prints each event, and draws the plot. An error of `go_on` ends it before the next event.
-    ///
-    /// # Errors
-    /// Fails with two writers, a lost row, a late return, a needless reset, a refused command or a
-    /// cluster that does not recover.
-    pub fn run(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {
-        fs::create_dir_all(self.output)?;
-        let site = Site::new(self.shape, self.base, self.release.unwrap_or(self.package))?;
-        let watch = OverlapWatch::start(site.machines(), &site.servers());
-        let (began, records) = (Instant::now(), Vec::new());
-        let mut run = Run { trial: self, watch, site, began, judged_until: began, records };
-        let played = run.set_up().and_then(|()| run.play(go_on));
-        // Two writers are the cause of whatever else has failed.
-        let judged = run.one_writer().and(played).and_then(|()| run.within_limits());
-        fs::write(self.output.join("journals.txt"), run.site.database.journals())?;
-        judged.and(run.plot()).with_context(|| {
-            format!("{}, seed {}; see {}", self.shape, self.seed, self.output.display())
-        })
-    }
-}
-
-impl Run<'_> {
-    fn set_up(&mut self) -> Result<()> {
-        let site = &self.site;
-        site.add_witness()?;
-        site.cman(1, "fence watchdog")?;
-        if self.trial.release.is_some() {
-            site.cman(1, &format!("{SERVICE_OF_RELEASE} --address {ADDRESS}"))?;
-        } else {
-            site.database.follow("Add the service")?;
-        }
-        site.database.begin_writing()?;
-        site.recover()?;
-        self.began = Instant::now();
-        self.judged_until = self.began;
-        Ok(())
-    }
-
-    fn play(&mut self, go_on: impl Fn() -> Result<()>) -> Result<()> {
-        let Trial { shape, seed, length, package, .. } = *self.trial;
-        if self.trial.release.is_some() {
-            self.upgrade()?;
-        }
-        // With a fence device, the promise would leave out the time that the device takes.
-        let takeover = self.site.promised_takeover()?;
-        self.site.database.set_fence_devices(SLOW_SWITCH)?;
-        self.site.database.add_power_switches()?;
-        let mut reports = Reports::begin(&self.site)?;
-        for event in plan::events(shape, seed) {
-            sleep(event.after);
-            go_on()?;
-            if self.began.elapsed() >= length {
-                break;
-            }
-            // A fault that takes minutes must not prolong the trial.
-            if event.lasts > USUAL_LENGTH_MAX && self.began.elapsed() + event.lasts > length {
-                continue;
-            }
-            let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
-            let role = if event.offset == 0 { "holder" } else { "standby" };
-            println!("{shape}: {} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
-            reports.before(&self.site, event.action)?;
-            let (name, is_command) = (event.action.to_string(), event.action.is_command());
-            self.record(name, is_command, &event.limits(shape, server, takeover), |site| {
-                actions::perform(site, &event, server, package)
-            })?;
-        }
-        let resets = self.site.resets().len();
-        let (events, rows) = (self.records.len(), self.site.database.check_rows()?);
-        println!(
-            "{shape}: {events} events, {resets} resets; all {rows} acknowledged rows are there"
-        );
-        let mut left_out: Vec<_> = Action::all(shape).iter().map(Action::to_string).collect();
-        left_out.retain(|name| self.records.iter().all(|record| record.name != *name));
-        if !left_out.is_empty() {
-            println!("{shape}: the time was too short for: {}", left_out.join("; "));
-        }
-        reports.judge(&self.site)
-    }
-
-    fn upgrade(&mut self) -> Result<()> {
-        let (package, name) = (self.trial.package, || "upgrade".to_owned());
-        let nothing = &Limits::default();
-        for server in self.site.servers() {
-            self.record(name(), true, nothing, |site| site.upgrade(server, package))?;
-        }
-        self.record(name(), true, nothing, |site| {
-            site.cman(1, "config tolerate 5s")?;
-            site.database.update_service()
-        })
-    }
-
-    /// Performs an event, lets the cluster recover, and judges what has happened meanwhile.
-    fn record(
-        &mut self,
-        name: String,
-        is_command: bool,
-        limits: &Limits,
-        perform: impl FnOnce(&mut Site) -> Result<()>,
+    /// Runs the trial, and writes its report. Before it changes anything, it calls `confirm` with a
+    /// text that says what it will destroy. An error of that function ends it.
+    pub fn run(
+        &self,
+        testbed: &dyn Testbed,
+        interrupt: &Interrupt,
+        confirm: impl FnOnce(&str) -> Result<()>,
     ) -> Result<()> {
-        let start = self.began.elapsed();
-        perform(&mut self.site).with_context(|| name.clone())?;
-        let time = start..self.began.elapsed();
-        self.recover().with_context(|| format!("after {name}"))?;
-        let since = std::mem::replace(&mut self.judged_until, Instant::now());
-        let outages = self.site.database.outages_since(since);
-        let outage = outages.iter().map(|gap| gap.end - gap.start).sum();
-        let outage_max = limits.outage + self.trial.allowance;
-        let mut needless_resets = self.site.reset_since(since);
-        needless_resets.retain(|server| !limits.resets.contains(server));
-        let record = Record { name, is_command, time, outage, outage_max, needless_resets };
-        println!("{}:   {record}", self.trial.shape);
-        self.records.push(record);
-        self.one_writer()
-    }
+        let servers = Servers { testbed, interrupt };
+        ensure!(self.package.is_file(), "the package {} does not exist", self.package.display());
+        let debian = inspection::inspect(servers)?;
+        let (actions, skipped) = self.choose_actions(servers)?;
+        confirm(&inspection::warning(servers))?;
 
-    /// Waits until the client writes and the job runs, and checks the rows.
-    fn recover(&self) -> Result<()> {
-        let Site { database, .. } = &self.site;
-        self.site.recover()?;
-        database.wait_for_row()?;
-        database.check_rows()?;
-        // Otherwise the judge could be blind.
-        for trace in traces() {
-            let has_it = |&server| Reader::new(&database.machines, server).traces().contains(trace);
-            let is_there = || Ok(database.servers().iter().any(has_it));
-            database.machines.wait(&format!("a server has {trace}"), WAIT_MAX, is_there)?;
-        }
-        Ok(())
-    }
+        fs::create_dir_all(self.output)
+            .with_context(|| format!("cannot create {}", self.output.display()))?;
+        println!("{}: following the guide for PostgreSQL", self.title);
+        servers.on_all(|machine| repairs::run_leftovers(servers, machine))?;
+        let takeover = Setup::new(servers, debian)?.run(self.release.unwrap_or(self.package))?;
+        let client = Client::new(servers.settings());
+        servers.retry(WAIT_MAX, || client.open_session())?.query(CREATE_TABLE)?;
 
-    fn one_writer(&self) -> Result<()> {
-        self.watch.ensure_none(traces())
-    }
-
-    fn within_limits(&self) -> Result<()> {
-        let is_beyond = |record: &&Record| {
-            record.outage > record.outage_max || !record.needless_resets.is_empty()
+        let observer = Observer::default();
+        let repairs = Repairs::new(servers);
+        let began = Instant::now();
+        let mut run = Run {
+            title: self.title,
+            servers,
+            repairs: &repairs,
+            client: &client,
+            observer: &observer,
+            takeover,
+            self_reports: SelfReports::begin(servers)?,
+            records: Vec::new(),
+            judged_until: began,
         };
-        let beyond: Vec<_> = self.records.iter().filter(is_beyond).map(Record::to_string).collect();
-        ensure!(beyond.is_empty(), "these events cost more than promised:\n{}", beyond.join("\n"));
-        Ok(())
+        let outcome = thread::scope(|scope| {
+            scope.spawn(|| client.write());
+            for machine in servers.all() {
+                let observer = &observer;
+                scope.spawn(move || observer.watch(servers, machine));
+            }
+            let outcome = self.play(&mut run, actions);
+            client.stop();
+            observer.stop();
+            outcome
+        });
+
+        // After a failure or an interruption, faults may still be in effect.
+        if let Err(error) = repairs.finish() {
+            eprintln!("{}: {error:#}", self.title);
+        }
+        let report = Report { trial: self, run: &run, began, skipped: &skipped, outcome: &outcome };
+        report.write()?;
+        let verdict = report.verdict();
+        verdict.with_context(|| format!("see {}", self.output.join(report::FILE).display()))
     }
 
-    fn plot(&self) -> Result<()> {
-        let since_start = |moment: Instant| moment.saturating_duration_since(self.began);
-        let outages = self.site.database.outages_since(self.began).into_iter();
-        let outages: Vec<_> =
-            outages.map(|gap| since_start(gap.start)..since_start(gap.end)).collect();
-        let resets: Vec<_> = self.site.resets().into_iter().map(since_start).collect();
-        let history = plot::History { records: &self.records, outages: &outages, resets: &resets };
-        plot::draw(&self.trial.output.join("plot.svg"), &history, self.began.elapsed())
-    }
-}
+    fn play(&self, run: &mut Run<'_>, actions: Vec<Action>) -> Result<()> {
+        let settings = run.servers.settings();
+        run.await_readiness()?;
+        if self.release.is_some() {
+            run.upgrade(self.package)?;
+        }
 
-/// What at most one server may have.
-fn traces() -> impl Iterator<Item = &'static str> {
-    TRACES.into_iter().chain([ADDRESS, JOB])
+        let falls_back_on_watchdog =
+            settings.watchdog.is_some() && run.servers.testbed.has_own_kernels();
+        let mut plan = Plan::new(
+            self.seed,
+            actions,
+            settings.names.len(),
+            run.takeover,
+            falls_back_on_watchdog,
+        );
+        let end = Instant::now() + self.length;
+        while Instant::now() < end {
+            run.play(&plan.next_episode())?;
+        }
+        run.check_disk()
+    }
+
+    /// Returns the actions that are possible on these machines, and the others, each with the
+    /// reason.
+    fn choose_actions(&self, servers: Servers<'_>) -> Result<(Vec<Action>, Vec<String>)> {
+        let all = Action::all(servers.settings());
+        let names: Vec<_> = all.iter().map(Action::to_string).collect();
+        for name in self.only {
+            ensure!(
+                names.contains(name),
+                "there is no fault {name:?}; expected one of: {}",
+                names.join(", ")
+            );
+        }
+
+        // Filling the root file system would harm more than cman.
+        let has_state_disk = servers
+            .on_all(|machine| servers.run(machine, "mountpoint --quiet /var/lib/cman"))
+            .is_ok();
+        let mut possible = Vec::new();
+        let mut skipped = Vec::new();
+        for action in all {
+            if let Some(operation) = action.operation()
+                && !servers.testbed.offers(operation)
+            {
+                skipped.push(format!("{action}: there is no command `{operation}`"));
+            } else if action == Action::StateFull && !has_state_disk {
+                skipped.push(format!("{action}: /var/lib/cman is not a file system of its own"));
+            } else if self.only.is_empty() || self.only.contains(&action.to_string()) {
+                possible.push(action);
+            } else {
+                skipped.push(format!("{action}: it was not chosen"));
+            }
+        }
+        ensure!(
+            !possible.is_empty(),
+            "none of the chosen faults is possible:\n{}",
+            skipped.join("\n")
+        );
+        Ok((possible, skipped))
+    }
 }

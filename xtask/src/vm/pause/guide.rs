@@ -45,9 +45,7 @@ pub(super) fn set_up(pair: &mut HostedPair<'_, '_>) -> Outcome {
 /// Installs the mock `virsh`, gives the bare guests what the guide takes for granted, and lets the
 /// client log in to the database. The logs of the guests survive a reset from now on.
 fn provision(pair: &mut HostedPair<'_, '_>) -> Result<()> {
-    let virsh = include_str!("../guest/virsh");
-    let install_virsh = format!("cat >/usr/bin/virsh <<'END'\n{virsh}END\nchmod +x /usr/bin/virsh");
-    pair.cluster.run_on(HYPERVISOR, &install_virsh)?;
+    pair.cluster.run_on(HYPERVISOR, &crate::vm::trial::install_virsh())?;
 
     // `ssh-copy-id` logs in with the key that all guests have, and the reader accepts the host key.
     let script = format!(

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `guide` | the set-up by the commands of the guide |
 //! | `pair` | the fixture: the guests and their database |
-//! | `hypervisor` | the paused machine is switched off, and no row is lost |
+//! | `hypervisor` | the successor waits until the paused machine is off |
 //! | `watchdog` | the paused machine resumes, and the operator is told in time |
 
 mod guide;
@@ -34,7 +34,7 @@ type Run = fn(&mut HostedPair<'_, '_>) -> Outcome;
 pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "hypervisor",
-        about: "fence_virsh switches the paused machine off; later its successor loses its power",
+        about: "the successor waits until a slow hypervisor has switched the paused machine off",
         run: hypervisor::run,
     },
     Scenario {

@@ -5,11 +5,12 @@
 //! its victim can still write. cman has to restore the reservation, so these scenarios check that
 //! the array really rejects a write of the victim afterwards (FR-15).
 
-use super::{
-    pair::{ARRAY, DISK, SanPair},
-    storage::{is_locked_out, restart},
+use super::pair::{ARRAY, DISK, FILE_SYSTEM_MB, SanPair};
+use crate::vm::{
+    cluster::{COMMAND_MAX, PAIR},
+    load::seconds,
+    suite::Outcome,
 };
-use crate::vm::{cluster::PAIR, load::seconds, suite::Outcome};
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 use std::time::Instant;
@@ -95,4 +96,24 @@ fn on_each_path(action: &str) -> String {
                 /dev/$path || true
         done"
     )
+}
+
+/// Whether the array rejects a write of this guest. Any other error fails the scenario.
+fn is_locked_out(pair: &mut SanPair<'_, '_>, guest: usize) -> Result<bool> {
+    let write = format!(
+        "dd if=/dev/zero of={DISK} bs=1M seek={FILE_SYSTEM_MB} count=1 oflag=direct 2>&1 || true"
+    );
+    let printed = pair.cluster.run_on(guest, &write)?;
+    // This is the message for the error number of a reservation conflict.
+    let is_rejected = printed.contains("Invalid exchange");
+    ensure!(is_rejected || printed.contains("1+0 records out"), "n{guest}: {printed}");
+    Ok(is_rejected)
+}
+
+/// Shuts a guest down as an operator does, and boots it again.
+fn restart(pair: &mut SanPair<'_, '_>, guest: usize) -> Result<()> {
+    pair.cluster.guest(guest)?.agent()?.start("systemctl reboot")?;
+    pair.cluster
+        .wait("the guest has shut down", 2 * COMMAND_MAX, |cluster| Ok(!cluster.is_on(guest)))?;
+    pair.cluster.boot(&[guest])
 }

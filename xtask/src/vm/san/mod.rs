@@ -5,10 +5,12 @@
 //! open-iscsi, multipath and fence agents. A service increments a counter on the shared disk, and
 //! reports each number that it has stored to the host. No reported number may be lost.
 //!
+//! The scenarios are the failures that `cargo xtask trial san` does not cause.
+//!
 //! | module | content |
 //! |---|---|
 //! | `pair` | the fixture: the guests, their set-up and the service |
-//! | `storage` | paths fail, the array restarts, and a node is fenced at the storage |
+//! | `storage` | one path fails, and the array restarts |
 //! | `lost_reservation` | the array has the SCSI keys of the nodes, but no reservation |
 //! | `bmc` | the simulated baseboard management controllers (BMCs) |
 //! | `switching_off` | a node is fenced by its BMC, or by its watchdog if the BMC is dead |
@@ -38,21 +40,6 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
         name: "one-path",
         about: "one of the two paths fails, and then the other one: nothing moves",
         run: storage::lose_one_path,
-    },
-    Scenario {
-        name: "all-paths",
-        about: "all paths of the active node fail, and the service fails over",
-        run: storage::lose_all_paths,
-    },
-    Scenario {
-        name: "reboot",
-        about: "the active node reboots, and stops the service while it still has its disks",
-        run: storage::reboot,
-    },
-    Scenario {
-        name: "cut-off",
-        about: "the active node is cut off and fenced: its writes are rejected until it reboots",
-        run: storage::cut_off,
     },
     Scenario {
         name: "no-reservation",

@@ -16,7 +16,6 @@ pub(super) mod pacemaker;
 mod peer;
 pub(super) mod random;
 mod restart;
-mod service;
 mod silence;
 mod unusable;
 mod volumes;
@@ -70,11 +69,6 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
         name: "guard",
         about: "a guest is cut off, and its watchdog resets it; there is no power switch",
         run: guard::run,
-    },
-    Scenario {
-        name: "service",
-        about: "a unit that mounts ext4 moves after a power cut and a cut; only the guard fences",
-        run: service::run,
     },
     Scenario {
         name: "nfs",

@@ -1,0 +1,179 @@
+//! What happens after all faults of an episode have been repaired.
+//!
+//! First the database has to come back without any help. Then the trial does what an administrator
+//! would do to regain a standby, so that the next episode begins with a cluster that can survive a
+//! failure. This module reads cman's status to learn what cman advises, but judges only by the
+//! client.
+
+use super::{
+    client::Client,
+    repairs::Repairs,
+    servers::{Servers, WAIT_MAX},
+};
+use anyhow::{Context, Result, bail, ensure};
+use serde::Deserialize;
+use std::time::{Duration, Instant};
+
+/// How long cman gets to recover completely by itself, before the trial follows its advice.
+const UNAIDED: Duration = Duration::from_secs(90);
+
+/// The manual lists the combinations of faults after which a service stays down, under "Two things
+/// at once" in `partial-failures.md`. Most of them end with the repair of the faults. These are the
+/// commands for those that do not: a node has dropped out, or has lost its key at the disk array.
+const COMMANDS_OF_EXCEPTIONS: [&str; 2] = ["reboot -f", "cman fence unfence"];
+
+/// Further advice that the trial follows, once the database is running again.
+const COMMANDS_FOR_REDUNDANCY: [&str; 2] = ["cman service start", "cman service clear"];
+
+/// The parts of `cman status --json` that are needed here.
+#[derive(Debug, Deserialize)]
+struct Status {
+    may_fail: Option<u32>,
+    problems: Vec<Problem>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Problem {
+    text: String,
+    /// The id of the node that it concerns. `cman init` numbers the nodes as the trial does.
+    node: Option<usize>,
+    command: Option<String>,
+}
+
+/// The recovery from one episode.
+pub(super) struct Recovery<'a> {
+    servers: Servers<'a>,
+    repairs: &'a Repairs<'a>,
+    client: &'a Client,
+    /// What the trial has done to help, and what has remained wrong.
+    pub(super) notes: Vec<String>,
+}
+
+impl<'a> Recovery<'a> {
+    pub(super) const fn new(
+        servers: Servers<'a>,
+        repairs: &'a Repairs<'a>,
+        client: &'a Client,
+    ) -> Self {
+        Self { servers, repairs, client, notes: Vec::new() }
+    }
+
+    /// Waits until the client writes. Only after several faults may that need the command of one of
+    /// the manual's exceptions.
+    pub(super) fn await_database(&mut self, had_several_faults: bool) -> Result<()> {
+        let Err(outage) = self.await_row() else { return Ok(()) };
+        self.servers.interrupt.check()?;
+
+        let statuses = self.describe();
+        if !had_several_faults || !self.follow_advice(&COMMANDS_OF_EXCEPTIONS) {
+            return Err(
+                outage.context(format!("the database has not come back by itself\n{statuses}"))
+            );
+        }
+        self.notes.push(format!(
+            "the database was down until then, which the manual allows:\n{statuses}"
+        ));
+        self.await_row().with_context(|| {
+            format!("the command that cman has named did not help\n{}", self.describe())
+        })
+    }
+
+    fn await_row(&self) -> Result<()> {
+        let now = Instant::now();
+        self.servers.retry(WAIT_MAX, || {
+            if !self.client.has_written_since(now) {
+                // A fencing that has begun before the repair may still switch a machine off.
+                self.servers.on_all(|machine| self.repairs.revive(machine))?;
+                bail!("the client cannot write");
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits until cman reports no problem. If one remains, it is enough that a node may fail.
+    pub(super) fn restore_redundancy(&mut self) -> Result<()> {
+        let servers = self.servers;
+        let patience = UNAIDED + servers.settings().allowance;
+        if servers.retry(patience, || self.check(false)).is_ok() {
+            return Ok(());
+        }
+
+        let advice = [COMMANDS_OF_EXCEPTIONS, COMMANDS_FOR_REDUNDANCY].concat();
+        let mut advised_at: Option<Instant> = None;
+        let restored = servers.retry(WAIT_MAX, || {
+            if advised_at.is_none_or(|time| time.elapsed() > patience)
+                && self.follow_advice(&advice)
+            {
+                advised_at = Some(Instant::now());
+            }
+            self.check(true)
+        });
+        restored.with_context(|| {
+            format!("the cluster does not regain a standby\n{}", self.describe())
+        })?;
+
+        let problems = self.status(1).map(|status| status.problems).unwrap_or_default();
+        self.notes
+            .extend(problems.iter().map(|problem| format!("cman still reports: {}", problem.text)));
+        Ok(())
+    }
+
+    /// Boots the machines that are off, starts the daemons that have stayed out, and checks the
+    /// result.
+    fn check(&self, accepts_warnings: bool) -> Result<()> {
+        let servers = self.servers;
+        let check = |machine| {
+            let test = if accepts_warnings { "true" } else { "cman check" };
+            if let Err(error) = servers.run(machine, &format!("systemctl start cman; {test}")) {
+                return self.repairs.revive(machine).and(Err(error));
+            }
+            ensure!(
+                !accepts_warnings || self.status(machine)?.may_fail >= Some(1),
+                "no node may fail"
+            );
+            Ok(())
+        };
+        servers.on_all(check).map(drop)
+    }
+
+    /// Runs the first command that a status names and that begins like one of these. Returns
+    /// whether there was one.
+    fn follow_advice(&mut self, accepted: &[&str]) -> bool {
+        let servers = self.servers;
+        for reporter in servers.all() {
+            for problem in self.status(reporter).map(|status| status.problems).unwrap_or_default() {
+                let Some(command) = problem.command else { continue };
+                if !accepted.iter().any(|start| command.starts_with(start)) {
+                    continue;
+                }
+                let machine = problem.node.unwrap_or(reporter);
+                // The next check shows whether it has worked. A reboot ends the connection anyway.
+                let _outcome = servers.run(machine, &command.replacen("cman ", "cman --yes ", 1));
+                self.notes.push(format!(
+                    "ran `{command}` on {}, because: {}",
+                    servers.name(machine),
+                    problem.text
+                ));
+                return true;
+            }
+        }
+        false
+    }
+
+    fn status(&self, machine: usize) -> Result<Status> {
+        Ok(serde_json::from_str(&self.servers.run(machine, "cman status --json || true")?)?)
+    }
+
+    /// What `cman status` prints on each machine.
+    fn describe(&self) -> String {
+        let describe = |machine| {
+            let printed = self.servers.run(machine, "cman status 2>&1 || true");
+            format!(
+                "--- {}\n{}",
+                self.servers.name(machine),
+                printed.unwrap_or_else(|error| format!("{error:#}\n"))
+            )
+        };
+        self.servers.all().map(describe).collect()
+    }
+}
