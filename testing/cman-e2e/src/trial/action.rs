@@ -213,6 +213,17 @@ impl Action {
         )
     }
 
+    /// Whether a client must notice this when it hits the holder. If it does not, the command from
+    /// the outside has not done its job.
+    pub(super) const fn must_interrupt(self) -> bool {
+        matches!(self, Self::LongPause | Self::CablePulled | Self::DiskFails | Self::DiskHangs)
+    }
+
+    /// Whether this gives the cluster a reason to fence a node.
+    pub(super) const fn may_cause_fencing(self) -> bool {
+        !self.is_command() && !self.is_harmless()
+    }
+
     /// Whether other actions may run at the same time. The first two exceptions are faults of the
     /// file system, which the trial could not repair once the disk has been unmounted or its
     /// machine is gone. The third needs a cluster that accepts a new member.

@@ -121,6 +121,18 @@ impl Client {
         gaps.filter(|gap| gap.end > moment && gap.end - gap.start >= self.allowance / 12).collect()
     }
 
+    /// The longest time between two acknowledgements that has ended after this moment.
+    pub(super) fn longest_gap_since(&self, moment: Instant) -> Duration {
+        let rows = self.rows();
+        let recent = rows.windows(2).filter(|pair| pair[1].acknowledged > moment);
+        recent.map(|pair| pair[1].acknowledged - pair[0].acknowledged).max().unwrap_or_default()
+    }
+
+    /// The time since the last acknowledgement.
+    pub(super) fn present_gap(&self) -> Duration {
+        self.rows().last().map(|row| row.acknowledged.elapsed()).unwrap_or_default()
+    }
+
     /// Asks the database for its rows, and returns the acknowledged ones that it lacks.
     pub(super) fn lost_rows(&self) -> Result<Vec<u64>> {
         let mut acknowledged: Vec<_> = self.rows().iter().map(|row| row.number).collect();

@@ -19,7 +19,7 @@ use std::{
     ops::Range,
     sync::{Mutex, PoisonError},
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 /// More than PostgreSQL's `max_connections`.
@@ -60,7 +60,9 @@ const END_HANG: &str =
 pub(super) struct Happening {
     pub(super) name: String,
     pub(super) is_command: bool,
+    pub(super) cuts_power: bool,
     pub(super) machine: usize,
+    /// From its cause until its repair.
     pub(super) time: Range<Instant>,
     /// Why it had no effect, or not all of it.
     pub(super) failure: Option<String>,
@@ -142,13 +144,15 @@ impl Episode<'_> {
             drop(undo.sessions);
             // A repair that fails now is repeated at the end of the episode.
             let _remains_due = in_parallel(&undo.repairs, |repair| self.repairs.attempt(repair));
+            let repaired = Instant::now();
             let result = held.and_then(|()| self.complete(event, machine));
 
             let happening = Happening {
                 name: event.action.to_string(),
                 is_command: event.action.is_command(),
+                cuts_power: event.action.operation() == Some(Operation::PowerOff),
                 machine,
-                time: began..Instant::now(),
+                time: began..repaired,
                 failure: result.err().map(|error| format!("{error:#}")),
             };
             self.happenings.lock().unwrap_or_else(PoisonError::into_inner).push(happening);
@@ -268,7 +272,16 @@ impl Episode<'_> {
 
     /// Does what remains of an event after its repairs.
     fn complete(&self, event: &Event, machine: usize) -> Result<()> {
-        if event.action == Action::Replacement { self.join_as_new_machine(machine) } else { Ok(()) }
+        match event.action {
+            Action::Replacement => self.join_as_new_machine(machine),
+            Action::LongPause | Action::ShortPause if self.servers.testbed.has_own_kernels() => {
+                // The clock of a paused machine is behind, until something like NTP corrects it.
+                let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+                let _is_off = self.servers.run(machine, &format!("date --set @{now}"));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Causes a fault from the outside, on several machines at the same time.
@@ -336,6 +349,7 @@ END",
             undo.sessions.push(session);
             ensure!(undo.sessions.len() < RUSH_SESSIONS_MAX, "the database has connections left");
         }
+        ensure!(!undo.sessions.is_empty(), "the database has accepted no session");
         Ok(())
     }
 

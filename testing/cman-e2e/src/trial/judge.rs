@@ -2,12 +2,17 @@
 //! of the machines, and in the end the disk itself. Nothing that cman prints counts here.
 
 use super::{
+    action::Action,
     client::{Client, Row},
     observer::{Overlap, Trace},
+    plan::Event,
     servers::{Servers, WAIT_MAX},
 };
 use anyhow::{Context, Result, bail, ensure};
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 /// How many lost rows an error lists.
 const LISTED_ROWS_MAX: usize = 10;
@@ -40,12 +45,18 @@ fn check_succession(rows: &[Row]) -> Result<()> {
     Ok(())
 }
 
-/// Fails if something was on two machines at once, unless the manual says that this can happen.
+/// Fails if something was on two machines at once, unless the manual says that this can happen
+/// after one of the episode's `events`. An overlap from before the episode, which began at `since`,
+/// has outlasted a recovery, and is never accepted.
 pub(super) fn check_overlaps(
     servers: Servers<'_>,
     overlaps: &[Overlap],
-    had_long_pause: bool,
+    events: &[Event],
+    since: Instant,
 ) -> Result<()> {
+    let had_long_pause = events.iter().any(|event| event.action == Action::LongPause);
+    let may_have_fenced = events.iter().any(|event| event.action.may_cause_fencing());
+
     for Overlap { machines, trace, time } in overlaps {
         let is_expected = match trace {
             // A job is not fenced. It relies on the clock of its machine, which a pause stops:
@@ -55,10 +66,10 @@ pub(super) fn check_overlaps(
             // writes: see "Add fencing" in `san.md`. The rows and the file system show whether it
             // did.
             Trace::Mount | Trace::Database | Trace::Address => {
-                servers.settings().fenced_machines_keep_running
+                may_have_fenced && servers.settings().fenced_machines_keep_running
             }
         };
-        if !is_expected {
+        if !is_expected || time.start < since {
             let [one, other] = machines.map(|machine| servers.name(machine));
             bail!(
                 "two writers: {one} and {other} both had the {trace} for at least {:.2?}",
@@ -86,7 +97,6 @@ pub(super) fn check_disk(servers: Servers<'_>, holder: usize) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Instant;
 
     fn rows_from(servers: &[&str]) -> Vec<Row> {
         let now = Instant::now();

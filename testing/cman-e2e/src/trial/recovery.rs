@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use std::time::{Duration, Instant};
 
-/// How long cman gets to recover completely by itself, before the trial follows its advice.
-const UNAIDED: Duration = Duration::from_secs(90);
+/// How long cman gets to become healthy, before the trial follows its advice.
+const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The manual lists the combinations of faults after which a service stays down, under "Two things
 /// at once" in `partial-failures.md`. Most of them end with the repair of the faults. These are the
@@ -24,6 +24,16 @@ const COMMANDS_OF_EXCEPTIONS: [&str; 2] = ["reboot -f", "cman fence unfence"];
 
 /// Further advice that the trial follows, once the database is running again.
 const COMMANDS_FOR_REDUNDANCY: [&str; 2] = ["cman service start", "cman service clear"];
+
+/// Starts those of cman's units that have ended and that systemd does not restart, and prints their
+/// names. It fails while the machine is still booting.
+const START_UNITS: &str = "test $(systemctl is-system-running) != starting
+units() {
+    systemctl list-units --plain --no-legend --state $1 'cman*.service' | cut -d ' ' -f 1
+}
+before=$(units active,activating)
+systemctl start cman
+units active | grep -vxF \"$before\" || true";
 
 /// The parts of `cman status --json` that are needed here.
 #[derive(Debug, Deserialize)]
@@ -47,6 +57,8 @@ pub(super) struct Recovery<'a> {
     client: &'a Client,
     /// What the trial has done to help, and what has remained wrong.
     pub(super) notes: Vec<String>,
+    /// Whether the database stayed down until the trial gave a command.
+    pub(super) was_rescued: bool,
 }
 
 impl<'a> Recovery<'a> {
@@ -55,7 +67,7 @@ impl<'a> Recovery<'a> {
         repairs: &'a Repairs<'a>,
         client: &'a Client,
     ) -> Self {
-        Self { servers, repairs, client, notes: Vec::new() }
+        Self { servers, repairs, client, notes: Vec::new(), was_rescued: false }
     }
 
     /// Waits until the client writes. Only after several faults may that need the command of one of
@@ -70,9 +82,8 @@ impl<'a> Recovery<'a> {
                 outage.context(format!("the database has not come back by itself\n{statuses}"))
             );
         }
-        self.notes.push(format!(
-            "the database was down until then, which the manual allows:\n{statuses}"
-        ));
+        self.was_rescued = true;
+        self.notes.push(format!("the database was down until then:\n{statuses}"));
         self.await_row().with_context(|| {
             format!("the command that cman has named did not help\n{}", self.describe())
         })
@@ -93,7 +104,7 @@ impl<'a> Recovery<'a> {
     /// Waits until cman reports no problem. If one remains, it is enough that a node may fail.
     pub(super) fn restore_redundancy(&mut self) -> Result<()> {
         let servers = self.servers;
-        let patience = UNAIDED + servers.settings().allowance;
+        let patience = PATIENCE + servers.settings().allowance;
         if servers.retry(patience, || self.check(false)).is_ok() {
             return Ok(());
         }
@@ -118,19 +129,30 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Boots the machines that are off, starts the daemons that have stayed out, and checks the
+    /// Boots the machines that are off, starts the units that have stayed out, and checks the
     /// result.
-    fn check(&self, accepts_warnings: bool) -> Result<()> {
-        let servers = self.servers;
-        let check = |machine| {
-            let test = if accepts_warnings { "true" } else { "cman check" };
-            if let Err(error) = servers.run(machine, &format!("systemctl start cman; {test}")) {
-                return self.repairs.revive(machine).and(Err(error));
+    fn check(&mut self, accepts_warnings: bool) -> Result<()> {
+        let Self { servers, repairs, .. } = *self;
+        let start_units = |machine| {
+            let started = servers.run(machine, START_UNITS);
+            if started.is_err() {
+                let _is_off = repairs.revive(machine);
             }
-            ensure!(
-                !accepts_warnings || self.status(machine)?.may_fail >= Some(1),
-                "no node may fail"
-            );
+            Ok(started)
+        };
+        let results = servers.on_all(start_units)?;
+        for (machine, started) in servers.all().zip(&results) {
+            for unit in started.iter().flat_map(|units| units.lines()) {
+                self.notes.push(format!("started {unit} on {}", servers.name(machine)));
+            }
+        }
+        results.into_iter().collect::<Result<Vec<_>>>()?;
+
+        let check = |machine| {
+            if !accepts_warnings {
+                return servers.run(machine, "cman check").map(drop);
+            }
+            ensure!(self.status(machine)?.may_fail >= Some(1), "no node may fail");
             Ok(())
         };
         servers.on_all(check).map(drop)

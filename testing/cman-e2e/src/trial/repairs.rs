@@ -17,7 +17,7 @@ use std::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU32, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 /// Where a machine keeps the scripts that repair its faults. Some faults survive a reboot.
@@ -69,13 +69,15 @@ impl<'a> Repairs<'a> {
         let file = format!("{DIRECTORY}/repair-{}-{number}", std::process::id());
         let repair = format!("test ! -e {file} || {{ sh -e {file} && rm -f {file}; }}");
         let seconds = limit.as_secs_f64();
+        // The timer leaves the file in place. If the machine is so slow that the fault begins only
+        // after the timer, the trial can still repair it.
         let arm = format!(
             "mkdir -p {DIRECTORY}
 cat >{file} <<'END'
 {undo}
 END
 sync {file} {DIRECTORY}
-setsid --fork sh -c 'sleep {seconds:.2}; {repair}' </dev/null >/dev/null 2>&1"
+setsid --fork sh -c 'sleep {seconds:.2}; sh -e {file}' </dev/null >/dev/null 2>&1"
         );
         (self.register(Repair::Script(machine, repair)), arm)
     }
@@ -106,11 +108,6 @@ setsid --fork sh -c 'sleep {seconds:.2}; {repair}' </dev/null >/dev/null 2>&1"
     fn operate(&self, machine: usize, operation: Operation) -> Result<()> {
         let servers = self.servers;
         let result = servers.testbed.operate(machine, operation);
-        if operation == Operation::Resume && servers.testbed.has_own_kernels() {
-            // The clock of a paused machine is behind, until something like NTP corrects it.
-            let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-            let _is_off = servers.run(machine, &format!("date --set @{now}"));
-        }
         // A hypervisor refuses to start or to resume a machine that is already running.
         if matches!(operation, Operation::PowerOn | Operation::Resume) {
             return result.or_else(|error| servers.boot_id(machine).map(drop).map_err(|_| error));

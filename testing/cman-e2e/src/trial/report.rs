@@ -79,7 +79,7 @@ impl Report<'_> {
         format!(
             "{} minutes; {} episodes, of which {} had overlapping events; {} events, of which \
              {} had no full effect; {} boots; {} acknowledged rows; longest wait after a \
-             repair {:.1?}",
+             repair {:.1?}; {} outages ended only by a command",
             (self.run.judged_until - self.began).as_secs() / 60,
             records.len(),
             records.iter().filter(|record| record.happenings.len() > 1).count(),
@@ -88,6 +88,7 @@ impl Report<'_> {
             self.run.observer.observations().boots.len(),
             self.run.client.rows().len(),
             records.iter().map(|record| record.wait_after_repair).max().unwrap_or_default(),
+            records.iter().filter(|record| record.was_rescued).count(),
         )
     }
 

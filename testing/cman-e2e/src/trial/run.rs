@@ -30,6 +30,9 @@ use std::{
 /// A cluster that overreacts to a harmless fault has begun to do so within this time after its end.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
+/// A fault that a client must notice has had its effect if the client has waited this long.
+const NOTICEABLE: Duration = Duration::from_secs(1);
+
 /// What has happened in one episode.
 #[derive(Debug)]
 pub(super) struct Record {
@@ -42,6 +45,8 @@ pub(super) struct Record {
     pub(super) outage_max: Option<Duration>,
     /// How long the client still had to wait after the last repair.
     pub(super) wait_after_repair: Duration,
+    /// Whether the database stayed down until the trial gave the command that cman named.
+    pub(super) was_rescued: bool,
     /// What the trial has done to help, and which warnings have remained.
     pub(super) notes: Vec<String>,
     /// The limits that were exceeded.
@@ -80,6 +85,7 @@ impl Run<'_> {
             let happening = Happening {
                 name: "upgrade".to_owned(),
                 is_command: true,
+                cuts_power: false,
                 machine,
                 time: began..Instant::now(),
                 failure: None,
@@ -92,28 +98,54 @@ impl Run<'_> {
     /// Carries out the events of one episode, and judges it.
     pub(super) fn play(&mut self, events: &[Event]) -> Result<()> {
         let holder = self.holder()?;
+        let boots_before = self.servers.on_all(|machine| self.servers.boot_id(machine))?;
         let alone = if let [event] = events { Some(event) } else { None };
         let must_survive = alone.filter(|event| event.action.is_harmless());
         let session = must_survive.map(|_| self.client.open_session()).transpose()?;
 
-        let Self { servers, repairs, client, .. } = *self;
+        let Self { servers, repairs, client, judged_until: since, .. } = *self;
         let episode =
             Episode { servers, repairs, client, holder, events, happenings: Mutex::default() };
         println!("{}: {}", self.title, episode.describe());
         let happenings = episode.run();
-        servers.interrupt.check()?;
+        let switched_off: Vec<_> = happenings
+            .iter()
+            .filter(|happening| happening.cuts_power && happening.failure.is_none())
+            .map(|happening| happening.machine)
+            .collect();
 
         // A slow command can stretch a short interruption beyond what the cluster has to sit out.
         let tolerance = servers.settings().tolerance;
         let is_too_long =
             |happening: &Happening| happening.time.end - happening.time.start > tolerance;
-        let alone = alone.filter(|event| {
-            !(event.action.is_short_interruption() && happenings.iter().any(is_too_long))
-        });
-        let limits = alone.map(|event| {
+        let was_stretched = alone.is_some_and(|event| event.action.is_short_interruption())
+            && happenings.iter().any(is_too_long);
+        let limits = alone.filter(|_| !was_stretched).map(|event| {
             event.action.limits(event.offset == 0, event.length, self.takeover, servers.settings())
         });
         self.conclude(happenings, events, limits)?;
+        if was_stretched && let Some(record) = self.records.last_mut() {
+            record.notes.push("it lasted longer than the tolerance, so it has no limits".into());
+        }
+
+        // A command that reports success without doing anything would make every trial pass.
+        for machine in switched_off {
+            ensure!(
+                servers.retry(WAIT_MAX, || servers.boot_id(machine))? != boots_before[machine - 1],
+                "the command `power_off` has not cut the power of {}",
+                servers.name(machine)
+            );
+        }
+        if let Some(event) = alone
+            && event.offset == 0
+            && event.action.must_interrupt()
+        {
+            ensure!(
+                client.longest_gap_since(since) >= NOTICEABLE,
+                "the client has not noticed the fault \"{}\"; check its command",
+                event.action
+            );
+        }
 
         if let (Some(mut session), Some(_)) = (session, limits) {
             servers.sleep(AFTERMATH)?;
@@ -149,6 +181,7 @@ impl Run<'_> {
             let happening = Happening {
                 name: "reset".to_owned(),
                 is_command: false,
+                cuts_power: false,
                 machine,
                 time: began..Instant::now(),
                 failure: None,
@@ -179,7 +212,7 @@ impl Run<'_> {
         let mut wait_after_repair = Duration::ZERO;
         let recovered = repairs.finish().and_then(|()| {
             let repaired = Instant::now();
-            recovery.await_database(limits.is_none())?;
+            recovery.await_database(events.len() > 1)?;
             wait_after_repair = repaired.elapsed();
             judge::check_rows(servers, client)?;
             recovery.restore_redundancy()?;
@@ -190,20 +223,24 @@ impl Run<'_> {
 
         self.judged_until = Instant::now();
         let outages = client.outages_since(since);
+        let mut outage: Duration = outages.iter().map(|outage| outage.end - outage.start).sum();
+        if recovered.is_err() {
+            outage += client.present_gap();
+        }
         self.records.push(Record {
             happenings,
             time: since..self.judged_until,
-            outage: outages.iter().map(|outage| outage.end - outage.start).sum(),
+            outage,
             outage_max: limits.map(|limits| limits.outage + servers.settings().allowance),
             wait_after_repair,
+            was_rescued: recovery.was_rescued,
             notes: recovery.notes,
             violations: Vec::new(),
         });
 
         // Two writers are the cause of whatever else has failed, so they are reported first.
-        let had_long_pause = events.iter().any(|event| event.action == Action::LongPause);
         let overlaps = self.observer.observations().overlaps_since(since);
-        judge::check_overlaps(servers, &overlaps, had_long_pause)?;
+        judge::check_overlaps(servers, &overlaps, events, since)?;
         recovered?;
 
         self.print_last_record();

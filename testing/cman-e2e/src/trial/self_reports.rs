@@ -29,6 +29,8 @@ const THREE_HANGING_CHECKS: Duration =
     Duration::from_secs(3 * (CHECK_INTERVAL_SECONDS + CHECK_TIMEOUT_SECONDS));
 /// An alert that is sent within this time after the end of an outage may not know of it yet.
 const IN_TRANSIT: Duration = Duration::from_secs(5);
+/// The longest pause after which cman summarises repeated failures in an alert.
+const SUMMARY_PAUSE_MAX: Duration = Duration::from_secs(3600);
 const ALERTS: &str = "/var/log/trial-alerts";
 
 /// A time in which the service did not run, according to `cman why`.
@@ -123,7 +125,8 @@ impl SelfReports {
         for Period { time: outage, .. } in &self.failures {
             let count =
                 reported().filter(|other| time(&other["since"]) == Some(outage.start)).count();
-            let may_wait = last_sent.is_none_or(|sent| sent < outage.end + IN_TRANSIT);
+            let may_wait = last_sent.is_none_or(|sent| sent < outage.end + IN_TRANSIT)
+                && Timestamp::now() < outage.end + SUMMARY_PAUSE_MAX + IN_TRANSIT;
             ensure!(
                 count == 1 || count == 0 && may_wait,
                 "the outage {outage:?} was in {count} alerts"

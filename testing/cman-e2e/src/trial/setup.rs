@@ -97,14 +97,13 @@ impl<'a> Setup<'a> {
         servers.on_all(|machine| servers.run_long(machine, STOP_EARLIER_TRIAL))?;
         servers.on_all(|machine| servers.run_long(machine, REMOVE_EARLIER_TRIAL))?;
 
-        // The label marks the disk as the trial's from the start, in case the set-up is
-        // interrupted.
         let disk = &settings.disk;
         if settings.partitions_disk() {
             let partitions =
                 format!("$(lsblk --noheadings --list --paths --output NAME {disk} | tac)");
             servers.run(1, &format!("wipefs --all --force --quiet {partitions}"))?;
         } else {
+            // The label marks the disk as the trial's, in case the set-up is interrupted.
             servers.run_long(1, &format!("mkfs.ext4 -qF -L {OWN_NAME} {disk} 8M"))?;
         }
         if let Some(witness) = settings.witness_disk() {
