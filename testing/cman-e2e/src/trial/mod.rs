@@ -93,6 +93,7 @@ impl Trial<'_> {
         ensure!(self.package.is_file(), "the package {} does not exist", self.package.display());
         let debian = inspection::inspect(servers)?;
         let (actions, skipped) = self.choose_actions(servers)?;
+        interrupt.check()?;
         confirm(&inspection::warning(servers))?;
 
         fs::create_dir_all(self.output)

@@ -6,22 +6,17 @@
 //! [`Settings`]: super::Settings
 
 use super::{
-    inspection::OWN_NAME,
+    inspection::{OWN_NAME, own_address_towards},
     observer::JOB_LOCK,
     servers::{Servers, WAIT_MAX},
-    testbed::{DEFAULT_TOLERANCE, Operation},
+    testbed::{DEFAULT_TOLERANCE, Operation, WITNESS_PARTITION},
 };
 use crate::{
     machines::debian::Debian,
     page::{self, Place, Section},
 };
 use anyhow::{Context, Result, ensure};
-use std::{
-    fs::File,
-    net::{IpAddr, UdpSocket},
-    path::Path,
-    time::Duration,
-};
+use std::{fs::File, path::Path, time::Duration};
 
 const GUIDE: &str = "docs/manual/postgresql.md";
 
@@ -94,9 +89,13 @@ impl<'a> Setup<'a> {
     fn erase(&self) -> Result<()> {
         let servers = self.servers;
         let settings = servers.settings();
-        servers.on_all(|machine| servers.run_long(machine, STOP_EARLIER_TRIAL))?;
-        servers.on_all(|machine| servers.run_long(machine, REMOVE_EARLIER_TRIAL))?;
+        // Whoever presses Ctrl-C now may have noticed a mistake, so it counts before each step.
+        for script in [STOP_EARLIER_TRIAL, REMOVE_EARLIER_TRIAL] {
+            servers.interrupt.check()?;
+            servers.on_all(|machine| servers.run_long(machine, script))?;
+        }
 
+        servers.interrupt.check()?;
         let disk = &settings.disk;
         if settings.partitions_disk() {
             let partitions =
@@ -107,6 +106,7 @@ impl<'a> Setup<'a> {
             servers.run_long(1, &format!("mkfs.ext4 -qF -L {OWN_NAME} {disk} 8M"))?;
         }
         if let Some(witness) = settings.witness_disk() {
+            servers.interrupt.check()?;
             servers.run(1, &format!("dd if=/dev/zero of={witness} bs=1M count=1 oflag=direct"))?;
         }
         Ok(())
@@ -135,7 +135,7 @@ impl<'a> Setup<'a> {
         if let Some(witness) = &settings.witness {
             self.run_block(1, &format!("cman witness add {witness}"))?;
         } else if settings.partitions_disk() {
-            self.run_block(1, &add_witness.script)?;
+            self.run_block(1, &self.with_settings(&add_witness.script))?;
         }
         if let Some(poll) = settings.witness_poll {
             let editor = format!(r#"sed -i 's|poll=.[0-9]*.|poll=\"{}\"|'"#, poll.as_millis());
@@ -237,9 +237,11 @@ impl<'a> Setup<'a> {
         let settings = self.servers.settings();
         let service_options = settings.service_options.as_deref().unwrap_or_default();
         // The name of a partition depends on the kind of its disk, but its label does not.
-        let zero_witness = "udevadm settle; blkdiscard --zeroout /dev/disk/by-partlabel/witness";
+        let zero_witness = format!("udevadm settle; blkdiscard --zeroout {WITNESS_PARTITION}");
         script
-            .replace("blkdiscard --zeroout /dev/vdb1", zero_witness)
+            .replace("blkdiscard --zeroout /dev/vdb1", &zero_witness)
+            .replace("\nname=", &format!("\nname={OWN_NAME}-"))
+            .replace("/dev/disk/by-partlabel/witness", WITNESS_PARTITION)
             .replace("/dev/vdb", &settings.disk)
             .replace("/dev/disk/by-partlabel/db", settings.database_device())
             .replace("mkfs.ext4 -q", "mkfs.ext4 -qF")
@@ -281,13 +283,4 @@ END
 systemctl enable --now trial-job
 sync --file-system /etc"
     )
-}
-
-/// The source address of this machine's packets to `destination`. Nothing is sent.
-fn own_address_towards(destination: IpAddr) -> Result<IpAddr> {
-    let socket = UdpSocket::bind("0.0.0.0:0")?;
-    socket
-        .connect((destination, 5432))
-        .with_context(|| format!("this machine has no route to {destination}"))?;
-    Ok(socket.local_addr()?.ip())
 }

@@ -89,7 +89,8 @@ impl SshMachines {
     }
 
     fn parse(text: &str) -> Result<Self> {
-        let file: File = toml::from_str(text)?;
+        // A carriage return would become a part of the commands that span several lines.
+        let file: File = toml::from_str(&text.replace("\r\n", "\n"))?;
         file.check()?;
 
         let settings = Settings {
@@ -131,16 +132,29 @@ impl File {
         let mut names = BTreeSet::new();
         for Machine { name, .. } in &self.machine {
             ensure!(is_plain_word(name, ""), "the name {name:?} is not a host name");
-            ensure!(names.insert(name), "two machines have the name {name}");
+            let short_name = name.split('.').next().unwrap_or_default();
+            ensure!(names.insert(short_name), "two machines have the name {short_name}");
         }
 
         ensure!(
             count == 2 || self.witness.is_none() && self.witness_poll_s.is_none(),
             "three machines need no witness; remove `witness` and `witness_poll_s`"
         );
+        if let Some(witness) = &self.witness {
+            // The trial has to recognise a disk, so that it can inspect it.
+            let scheme = witness.split_once("://").map(|(scheme, _)| scheme);
+            ensure!(
+                scheme.is_some_and(|scheme| is_plain_word(scheme, "")),
+                "`witness` is {witness:?}; expected a URL without quotes, such as disk:///dev/sdc"
+            );
+        }
         ensure!(
             self.watchdog.is_some() || self.fencing.is_some(),
             "a database on a shared disk needs fencing; add `watchdog`, `fencing` or both"
+        );
+        ensure!(
+            self.fencing.as_ref().is_none_or(|commands| !commands.trim().is_empty()),
+            "`fencing` is empty; expected commands such as `cman fence add`"
         );
         if let Some(driver) = &self.watchdog {
             ensure!(
@@ -159,12 +173,21 @@ impl File {
                 bail!("`{key}` is {seconds}; expected {} to {}", allowed.start(), allowed.end());
             }
         }
+        self.check_commands()
+    }
 
-        for fault in self.commands.keys() {
-            if let Some(repair) = fault.repair() {
+    fn check_commands(&self) -> Result<()> {
+        let has_controllers = self.machine.iter().all(|machine| machine.controller.is_some());
+        for (operation, command) in &self.commands {
+            ensure!(!command.trim().is_empty(), "the command `{operation}` is empty");
+            ensure!(
+                has_controllers || !command.contains("CONTROLLER"),
+                "`{operation}` uses $CONTROLLER, so each [[machine]] needs a `controller`"
+            );
+            if let Some(repair) = operation.repair() {
                 ensure!(
                     self.commands.contains_key(&repair),
-                    "[commands] has `{fault}`, so it also needs `{repair}`"
+                    "[commands] has `{operation}`, so it also needs `{repair}`"
                 );
             }
         }
@@ -234,6 +257,12 @@ mod tests {
             (format!("disc = 'x'\n{valid}"), "unknown field `disc`"),
             (format!("{SETTINGS}[[machine]]\nname = 'a'"), "expected 2 or 3"),
             (valid.replace("'b'", "'a'"), "two machines have the name a"),
+            (valid.replace("'b'", "'a.example.org'"), "two machines have the name a"),
+            (format!("witness = '/dev/sdc'\n{valid}"), "expected a URL"),
+            (format!("witness = \"'disk:///dev/sdc'\"\n{valid}"), "expected a URL"),
+            (format!("fencing = ''\n{valid}"), "`fencing` is empty"),
+            (format!("{valid}[commands]\npower_on = ''"), "`power_on` is empty"),
+            (format!("{valid}[commands]\npower_on = 'ssh $CONTROLLER'"), "needs a `controller`"),
             (valid.replace("'b'", "'b; reboot'"), "is not a host name"),
             (valid.replace("/dev/sdb", "/dev/sdb /dev/sda"), "is not a path below /dev"),
             (valid.replace("watchdog = 'iTCO_wdt'", ""), "needs fencing"),
@@ -247,9 +276,18 @@ mod tests {
     }
 
     #[test]
+    fn a_file_from_windows_gives_the_same_commands() {
+        let text = format!("fencing = '''\none\ntwo\n'''\n{SETTINGS}{MACHINES}");
+        let machines = SshMachines::parse(&text.replace('\n', "\r\n")).unwrap();
+
+        assert_eq!(machines.settings.fencing.as_deref(), Some("one\ntwo\n"));
+    }
+
+    #[test]
     fn a_command_knows_its_machine_and_its_controller() {
         let commands = "[commands]\npower_on = 'test $NAME:$CONTROLLER = a:bmc-a'";
-        let machines = SshMachines::parse(&format!("{SETTINGS}{MACHINES}{commands}")).unwrap();
+        let text = format!("{SETTINGS}{MACHINES}controller = 'bmc-b'\n{commands}");
+        let machines = SshMachines::parse(&text).unwrap();
 
         machines.operate(1, Operation::PowerOn).unwrap();
         let error = machines.operate(2, Operation::PowerOn).unwrap_err();

@@ -11,6 +11,11 @@ use std::{fmt, net::Ipv4Addr, process::Command, time::Duration};
 /// The tolerance of a cluster that `cman init` has created.
 pub(super) const DEFAULT_TOLERANCE: Duration = Duration::from_secs(5);
 
+/// The partitions that the trial creates. With the labels of the guide, it could mistake the disk
+/// of a real cluster for its own.
+pub(super) const WITNESS_PARTITION: &str = "/dev/disk/by-partlabel/cman-trial-witness";
+const DATABASE_PARTITION: &str = "/dev/disk/by-partlabel/cman-trial-db";
+
 /// How the cluster of a trial is set up.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -48,7 +53,7 @@ impl Settings {
 
     /// The device that has the file system of the database.
     pub(super) fn database_device(&self) -> &str {
-        if self.partitions_disk() { "/dev/disk/by-partlabel/db" } else { &self.disk }
+        if self.partitions_disk() { DATABASE_PARTITION } else { &self.disk }
     }
 
     /// The device of the witness, if that is a further disk.
