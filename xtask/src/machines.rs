@@ -322,9 +322,12 @@ fn upgrade(from: Option<&Path>) -> Result<()> {
         return rolling_upgrade(&package.canonicalize().context("--from names no file")?);
     }
 
-    // The first run has all upgrade tests. It takes the oldest release that allows a rolling
+    let from_last = "test(/^upgrade::from_the_last_/)";
+    in_terminal(tests(from_last)?.env(RELEASE, releases::last()?.package()?))?;
+
+    // This run has all other upgrade tests. It takes the oldest release that allows a rolling
     // upgrade, and the last one that requires all nodes to be stopped.
-    let mut tests = tests("test(/^upgrade::from_/)")?;
+    let mut tests = tests(&format!("test(/^upgrade::from_/) - {from_last}"))?;
     tests.env(RELEASE, releases::first_mixing()?.package()?);
     let release = releases::last_before_mixing()?;
     let versions = format!("{} {}", release.wire_version, releases::wire_version()?);

@@ -73,6 +73,14 @@ pub fn read(name: &str) -> Result<Vec<Section>> {
     Ok(sections)
 }
 
+/// The manual's commands that upgrade the node with this name. They expect the new package in the
+/// current directory.
+pub fn upgrade_commands(node: &str) -> Result<String> {
+    let blocks = read("docs/manual/restarting.md")?;
+    let block = blocks.iter().find(|block| block.title == "Rolling restart and upgrade");
+    Ok(block.context("the manual has no commands for an upgrade")?.script.replace("n3", node))
+}
+
 fn sections(text: &str) -> Vec<Section> {
     let mut sections = Vec::new();
     let mut title = "";

@@ -19,6 +19,7 @@ use super::{
     setup,
     testbed::Operation,
 };
+use crate::page;
 use anyhow::{Context, Result, ensure};
 use std::{
     ops::Range,
@@ -78,9 +79,7 @@ impl Run<'_> {
             let may_stop = format!("cman config explain --without {}", servers.name(machine));
             servers.retry(WAIT_MAX, || servers.run(machine, &may_stop))?;
             setup::upload(servers, machine, package)?;
-            let upgrade = "systemctl stop cman; dpkg --install cmand_*.deb
-                cman start --quorum --timeout 60; systemctl try-restart cman-guard";
-            servers.run_long(machine, upgrade)?;
+            servers.run_long(machine, &page::upgrade_commands(servers.name(machine))?)?;
 
             let happening = Happening {
                 name: "upgrade".to_owned(),

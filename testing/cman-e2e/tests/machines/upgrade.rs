@@ -5,13 +5,20 @@
 //! `cargo xtask machines upgrade` provides. "The release" is that old version, and "this build" is
 //! the new one.
 
-use crate::{cluster, daemon, wait_for_members};
+use crate::{cluster, daemon, wait_for_members, wait_until_healthy};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     conf::Conf,
-    machines::{Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS, from_environment},
+    lab::Lab,
+    machines::{
+        BASE, Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS,
+        database::{Database, TRACES},
+        from_environment,
+        overlaps::OverlapWatch,
+    },
     ordered::{Load, Member, check},
+    page,
     timeout::TIMEOUT,
 };
 use std::{path::Path, thread::sleep, time::Duration};
@@ -24,6 +31,9 @@ const NEWER: &str = "dpkg-deb --raw-extract cmand_*.deb newer && rm cmand_*.deb 
 /// What must be the same after an upgrade.
 const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_version; \
     cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
+
+/// Succeeds if no process runs a program of cman that an installation has replaced.
+const RUNS_NOTHING_OLD: &str = "! ls -l /proc/[0-9]*/exe 2>&1 | grep 'cman.*(deleted)'";
 
 /// Each machine sends 50 messages a second, of random lengths.
 const LOAD: Load = Load { rate: 50, size: None };
@@ -102,6 +112,33 @@ fn from_a_release_node_by_node_and_one_step_back() -> Result<()> {
     replace(&mut machines, 1, &new)?;
     clients.check(&machines)?;
     before.check_after_upgrade(&machines)
+}
+
+/// The guard outlives a stop of cman, so only the manual's last command replaces it. Its restart
+/// must not make the watchdog reset the machine.
+#[test]
+fn from_the_last_release_a_database_is_upgraded_with_the_commands_of_the_manual() -> Result<()> {
+    let database = Database::prepare(&from_environment(BASE)?, 2)?;
+    let machines = &database.machines;
+    let watch = OverlapWatch::start(machines, database.servers());
+    database.start_cman(&from_environment(RELEASE)?)?;
+    database.add_watchdogs()?;
+    database.begin_writing()?;
+
+    for &server in database.servers() {
+        wait_until_healthy(&database)?;
+        machines.copy(server, &from_environment(PACKAGE)?, "root")?;
+        machines.run(server, &page::upgrade_commands(&Lab::name(server))?)?;
+        machines.run(server, &format!("systemctl is-active cman-guard; {RUNS_NOTHING_OLD}"))?;
+        database.wait_for_row()?;
+    }
+
+    // The new version also fails over, and has kept all rows.
+    wait_until_healthy(&database)?;
+    machines.ensure_no_reset()?;
+    let holder = database.holder()?;
+    database.outage(|| database.cut_power(holder))?;
+    watch.ensure_none(TRACES)
 }
 
 /// Each version must check, store and switch to a configuration that the other one proposes.
