@@ -132,6 +132,7 @@ mod tests {
         let happening = |name: &str| Happening {
             name: name.to_owned(),
             is_command: name == "move",
+            cuts_power: false,
             machine: 1,
             time: time.clone(),
             failure: None,
@@ -142,6 +143,7 @@ mod tests {
             outage: length,
             outage_max: Some(length),
             wait_after_repair: length,
+            was_rescued: false,
             notes: Vec::new(),
             violations: Vec::new(),
         };
