@@ -45,8 +45,8 @@ struct Status {
 #[derive(Debug, Deserialize)]
 struct Problem {
     text: String,
-    /// The id of the node that it concerns. `cman init` numbers the nodes as the trial does.
-    node: Option<usize>,
+    /// The id of the node that it concerns.
+    node: Option<u64>,
     command: Option<String>,
 }
 
@@ -168,7 +168,8 @@ impl<'a> Recovery<'a> {
                 if !accepted.iter().any(|start| command.starts_with(start)) {
                     continue;
                 }
-                let machine = problem.node.unwrap_or(reporter);
+                let concerned = problem.node.and_then(|id| self.machine_of(id, reporter));
+                let machine = concerned.unwrap_or(reporter);
                 // The next check shows whether it has worked. A reboot ends the connection anyway.
                 let _outcome = servers.run(machine, &command.replacen("cman ", "cman --yes ", 1));
                 self.notes.push(format!(
@@ -180,6 +181,16 @@ impl<'a> Recovery<'a> {
             }
         }
         false
+    }
+
+    /// The machine of the node with this id, according to `reporter`. A machine that has been
+    /// replaced has a new id.
+    fn machine_of(&self, id: u64, reporter: usize) -> Option<usize> {
+        let servers = self.servers;
+        let listed = servers.run(reporter, "cman node list --json").ok()?;
+        let listed: serde_json::Value = serde_json::from_str(&listed).ok()?;
+        let node = listed["nodes"].as_array()?.iter().find(|node| node["id"] == id)?;
+        servers.all().find(|&machine| node["name"] == servers.name(machine))
     }
 
     fn status(&self, machine: usize) -> Result<Status> {
