@@ -48,8 +48,8 @@ pub(crate) struct Options {
     /// In containers: do not begin with the upgrade from the last release
     #[arg(long)]
     no_upgrade: bool,
-    /// In virtual machines: build a mistake into the cluster, so that the trial has to fail
-    #[arg(long, value_name = "MISTAKE")]
+    /// In virtual machines: weaken the cluster, to see that the trial detects the consequences
+    #[arg(long, value_name = "WEAKNESS")]
     control: Option<vm::trial::Control>,
     /// In virtual machines: only boot them, so that you can run the trial by hand
     #[arg(long)]

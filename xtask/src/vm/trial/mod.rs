@@ -60,13 +60,15 @@ pub(crate) enum Fencing {
     San,
 }
 
-/// A deliberate mistake in the set-up, which shows that the trial detects lost data.
+/// A deliberate weakness in the set-up, which shows that the trial detects lost data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Control {
     /// PostgreSQL has `fsync=off`; a power cut loses rows
     NoFsync,
     /// Only the watchdog fences; a long pause gives two writers
     WatchdogOnly,
+    /// Fencing takes a minute; a package that does not wait for it gives two writers
+    SlowFencing,
 }
 
 /// Installs the tools, and makes the system that all guests begin with.
@@ -195,11 +197,15 @@ fn machines_file(fencing: Fencing, control: Option<Control>) -> Result<String> {
     let san_settings = examples.next().context("the manual has no example for a SAN")?;
 
     let settings = match (fencing, control) {
-        (Fencing::San, _) => san_settings,
+        (Fencing::San, _) => san_settings.to_owned(),
         (Fencing::Hypervisor, Some(Control::WatchdogOnly)) => {
-            settings.split("fencing =").next().unwrap_or_default()
+            settings.split("fencing =").next().unwrap_or_default().to_owned()
         }
-        (Fencing::Hypervisor, _) => settings,
+        // A watchdog would reset the lost machine before the fence device acts.
+        (Fencing::Hypervisor, Some(Control::SlowFencing)) => {
+            settings.replace("watchdog =", "# watchdog =").replace(" plug=", " delay=60 plug=")
+        }
+        (Fencing::Hypervisor, _) => settings.to_owned(),
     };
     Ok(format!("{SLOW_MACHINES}{settings}[[machine]]{machines}"))
 }
@@ -228,17 +234,18 @@ mod tests {
 
     #[test]
     fn the_examples_of_the_manual_are_valid_files() {
-        for (fencing, control, has_fence_devices) in [
-            (Fencing::Hypervisor, None, true),
-            (Fencing::Hypervisor, Some(Control::WatchdogOnly), false),
-            (Fencing::San, None, true),
+        for (fencing, control, has_fence_devices, has_watchdog) in [
+            (Fencing::Hypervisor, None, true, true),
+            (Fencing::Hypervisor, Some(Control::WatchdogOnly), false, true),
+            (Fencing::Hypervisor, Some(Control::SlowFencing), true, false),
+            (Fencing::San, None, true, false),
         ] {
             let file = tempfile::NamedTempFile::new().unwrap();
             fs::write(&file, machines_file(fencing, control).unwrap()).unwrap();
 
             let machines = SshMachines::read(file.path()).unwrap();
             assert_eq!(machines.settings().fencing.is_some(), has_fence_devices);
-            assert_eq!(machines.settings().watchdog.is_some(), fencing == Fencing::Hypervisor);
+            assert_eq!(machines.settings().watchdog.is_some(), has_watchdog);
         }
     }
 }
