@@ -159,7 +159,9 @@ impl System {
     fn is_overloaded(&self, index: usize) -> bool {
         let chain = &self.units[index];
         let after = self.defects.programs[index].overloaded_after;
-        chain.has_processes() && after.is_some_and(|time| self.now >= chain.started_at + time)
+        // A unit with a mount stays active after a crash of its processes, so it can hang too.
+        let is_running = chain.has_processes() || chain.is_mounted();
+        is_running && after.is_some_and(|time| self.now >= chain.started_at + time)
     }
 
     /// The result of a health check that begins now.
