@@ -81,6 +81,17 @@ pub fn check(
         return Ok(());
     }
 
+    // The faulty host may have switched to a new configuration alone. Nodes that hear of this give
+    // way to that configuration, and renew no lease until they have it too (R-193; see "The
+    // coordinator fails during a change of the configuration" in `docs/manual/concepts.md`).
+    let has_switched_alone = |other: usize| {
+        period.was_faulty(other)
+            && hosts[other].in_force().config_version > host.in_force().config_version
+    };
+    if (0..hosts.len()).any(has_switched_alone) {
+        return Ok(());
+    }
+
     // The invariant applies if at most one member is not healthy and connected. A node that remains
     // alone, as in a cluster of two, does not count as a majority.
     let members = period.connected_members(index, running);
