@@ -61,28 +61,34 @@ fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure
 
     let subnet_interface = subnet.as_ref().map(|subnet| subnet.interface.as_str());
     let Some(interface) = interface.or(subnet_interface) else { return Ok(()) };
-    let Some(owner) = owner(interface, address) else { return Ok(()) };
-    Err(Failure::new(
-        format!("{address} is in use: {owner} answers for it on {interface}."),
-        format!(
-            "If Pacemaker, keepalived or another program still manages this address, take it out \
-             of that program first: see {PAGE}.\nOtherwise choose a free address. If a proxy \
-             answers for free addresses, use `cman config edit`."
-        ),
+    let in_use = |owner: &str, more_advice: &str| {
+        Failure::new(
+            format!("{address} is in use: {owner} answers for it on {interface}."),
+            format!(
+                "If Pacemaker, keepalived or another program still manages this address, take it \
+                 out of that program first: see {PAGE}.\nOtherwise choose a free \
+                 address.{more_advice}"
+            ),
+        )
+    };
+
+    // A machine does not answer its own probe.
+    if is_own(address, interface) {
+        return Err(in_use("this machine", ""));
+    }
+    // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
+    // service may work all the same, so that is not a reason to refuse it.
+    let Ok(Some(hardware_address)) = probe::owner(interface, address) else { return Ok(()) };
+    let owner = hardware_address.map(|byte| format!("{byte:02x}")).join(":");
+    Err(in_use(
+        &format!("the machine {owner}"),
+        " If a proxy answers for free addresses, use `cman config edit`.",
     ))
 }
 
-/// Describes the machine that has an address on the link of this interface, if any does.
-fn owner(interface: &str, address: IpAddr) -> Option<String> {
-    // A machine does not answer its own probe. An address with a label is listed under a name such
-    // as `eth0:1`.
+/// Whether this machine has an address on this interface.
+fn is_own(address: IpAddr, interface: &str) -> bool {
+    // An address with a label is listed under a name such as `eth0:1`.
     let own_interface = interface_of(address).ok().flatten();
-    if own_interface.is_some_and(|own| own.name.split(':').next() == Some(interface)) {
-        return Some("this machine".to_owned());
-    }
-
-    // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
-    // service may work all the same, so that is not a reason to refuse it.
-    let hardware_address = probe::owner(interface, address).ok()??;
-    Some(format!("the machine {}", hardware_address.map(|byte| format!("{byte:02x}")).join(":")))
+    own_interface.is_some_and(|own| own.name.split(':').next() == Some(interface))
 }
