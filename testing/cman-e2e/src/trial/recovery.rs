@@ -45,8 +45,8 @@ struct Status {
 #[derive(Debug, Deserialize)]
 struct Problem {
     text: String,
-    /// The id of the node that it concerns.
-    node: Option<u64>,
+    /// The name of the node that it concerns.
+    node: Option<String>,
     command: Option<String>,
 }
 
@@ -168,8 +168,9 @@ impl<'a> Recovery<'a> {
                 if !accepted.iter().any(|start| command.starts_with(start)) {
                     continue;
                 }
-                let concerned = problem.node.and_then(|id| self.machine_of(id, reporter));
-                let machine = concerned.unwrap_or(reporter);
+                let is_concerned =
+                    |machine: &usize| problem.node.as_deref() == Some(servers.name(*machine));
+                let machine = servers.all().find(is_concerned).unwrap_or(reporter);
                 // The next check shows whether it has worked. A reboot ends the connection anyway.
                 let _outcome = servers.run(machine, &command.replacen("cman ", "cman --yes ", 1));
                 self.notes.push(format!(
@@ -181,16 +182,6 @@ impl<'a> Recovery<'a> {
             }
         }
         false
-    }
-
-    /// The machine of the node with this id, according to `reporter`. A machine that has been
-    /// replaced has a new id.
-    fn machine_of(&self, id: u64, reporter: usize) -> Option<usize> {
-        let servers = self.servers;
-        let listed = servers.run(reporter, "cman node list --json").ok()?;
-        let listed: serde_json::Value = serde_json::from_str(&listed).ok()?;
-        let node = listed["nodes"].as_array()?.iter().find(|node| node["id"] == id)?;
-        servers.all().find(|&machine| node["name"] == servers.name(machine))
     }
 
     fn status(&self, machine: usize) -> Result<Status> {
@@ -208,5 +199,24 @@ impl<'a> Recovery<'a> {
             )
         };
         self.servers.all().map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A status that cannot be read looks like one without advice, so the trial would wait in vain.
+    #[test]
+    fn the_advice_for_a_node_that_is_locked_out_is_read() {
+        let printed = r#"{ "may_fail": 0, "problems": [ {
+            "code": "fencing-survived", "severity": "warning", "node": "n1", "service": null,
+            "text": "n1 was fenced by fence_mpath, but still runs",
+            "command": "cman fence unfence n1", "ends_by_itself": false } ] }"#;
+
+        let status: Status = serde_json::from_str(printed).unwrap();
+
+        assert_eq!(status.problems[0].node.as_deref(), Some("n1"));
+        assert_eq!(status.problems[0].command.as_deref(), Some("cman fence unfence n1"));
     }
 }
