@@ -81,14 +81,10 @@ pub fn check(
         return Ok(());
     }
 
-    // The faulty host may have switched to a new configuration alone. Nodes that hear of this give
-    // way to that configuration, and renew no lease until they have it too (R-193; see "The
+    // A faulty coordinator may have switched to a new configuration alone. Nodes that hear of this
+    // give way to that configuration, and renew no lease until they have it too (R-193; see "The
     // coordinator fails during a change of the configuration" in `docs/manual/concepts.md`).
-    let has_switched_alone = |other: usize| {
-        period.was_faulty(other)
-            && hosts[other].in_force().config_version > host.in_force().config_version
-    };
-    if (0..hosts.len()).any(has_switched_alone) {
+    if (0..hosts.len()).any(|other| period.gave_way_to_faulty_coordinator(other)) {
         return Ok(());
     }
 
@@ -143,6 +139,21 @@ impl Period<'_> {
             (0..self.hosts.len()).filter(|&other| self.was_disturbed(index, other)).count();
         let cut_off = disturbed_paths * 2 > self.hosts.len();
         host.observed && (crashed || stalled || cut_off)
+    }
+
+    /// Whether a host has heard from its coordinator, which is faulty, of a newer configuration that
+    /// the host itself still does not have.
+    fn gave_way_to_faulty_coordinator(&self, index: usize) -> bool {
+        let host = &self.hosts[index];
+        let Some(running) = &host.running else { return false };
+        let Some((heard_at, sender)) = running.heard_newer_config else { return false };
+
+        let sender_host = &self.hosts[sender];
+        let earlier_view = running.earlier_view.as_ref().map(|(_, view)| view);
+        let mut views = running.view.iter().chain(earlier_view);
+        let was_coordinator = views.any(|view| view.id.coordinator.node == sender_host.node);
+        let is_behind = host.in_force().config_version < sender_host.in_force().config_version;
+        heard_at >= self.since && was_coordinator && is_behind && self.was_faulty(sender)
     }
 
     /// The node of a host, if it has run all the time without a stall, has had quorum until just
