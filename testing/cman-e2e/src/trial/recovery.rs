@@ -35,8 +35,9 @@ before=$(units active,activating)
 systemctl start cman
 units active | grep -vxF \"$before\" || true";
 
-/// The parts of `cman status --json` that are needed here.
-#[derive(Debug, Deserialize)]
+/// The parts of `cman status --json` that are needed here. They are missing while no daemon runs.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct Status {
     may_fail: Option<u32>,
     problems: Vec<Problem>,
@@ -77,7 +78,7 @@ impl<'a> Recovery<'a> {
         self.servers.interrupt.check()?;
 
         let statuses = self.describe();
-        if !had_several_faults || !self.follow_advice(&COMMANDS_OF_EXCEPTIONS) {
+        if !had_several_faults || !self.follow_advice(&COMMANDS_OF_EXCEPTIONS)? {
             return Err(
                 outage.context(format!("the database has not come back by itself\n{statuses}"))
             );
@@ -113,7 +114,7 @@ impl<'a> Recovery<'a> {
         let mut advised_at: Option<Instant> = None;
         let restored = servers.retry(WAIT_MAX, || {
             if advised_at.is_none_or(|time| time.elapsed() > patience)
-                && self.follow_advice(&advice)
+                && self.follow_advice(&advice)?
             {
                 advised_at = Some(Instant::now());
             }
@@ -123,7 +124,7 @@ impl<'a> Recovery<'a> {
             format!("the cluster does not regain a standby\n{}", self.describe())
         })?;
 
-        let problems = self.status(1).map(|status| status.problems).unwrap_or_default();
+        let problems = self.status(1)?.problems;
         self.notes
             .extend(problems.iter().map(|problem| format!("cman still reports: {}", problem.text)));
         Ok(())
@@ -160,10 +161,10 @@ impl<'a> Recovery<'a> {
 
     /// Runs the first command that a status names and that begins like one of these. Returns
     /// whether there was one.
-    fn follow_advice(&mut self, accepted: &[&str]) -> bool {
+    fn follow_advice(&mut self, accepted: &[&str]) -> Result<bool> {
         let servers = self.servers;
         for reporter in servers.all() {
-            for problem in self.status(reporter).map(|status| status.problems).unwrap_or_default() {
+            for problem in self.status(reporter)?.problems {
                 let Some(command) = problem.command else { continue };
                 if !accepted.iter().any(|start| command.starts_with(start)) {
                     continue;
@@ -178,14 +179,21 @@ impl<'a> Recovery<'a> {
                     servers.name(machine),
                     problem.text
                 ));
-                return true;
+                return Ok(true);
             }
         }
-        false
+        Ok(false)
     }
 
+    /// The status of a machine. It is empty if the machine cannot be reached or prints nothing.
     fn status(&self, machine: usize) -> Result<Status> {
-        Ok(serde_json::from_str(&self.servers.run(machine, "cman status --json || true")?)?)
+        let printed = self.servers.run(machine, "cman status --json || true").unwrap_or_default();
+        if printed.trim().is_empty() {
+            return Ok(Status::default());
+        }
+        serde_json::from_str(&printed).with_context(|| {
+            format!("the status of {} cannot be read:\n{printed}", self.servers.name(machine))
+        })
     }
 
     /// What `cman status` prints on each machine.
@@ -206,7 +214,6 @@ impl<'a> Recovery<'a> {
 mod tests {
     use super::*;
 
-    /// A status that cannot be read looks like one without advice, so the trial would wait in vain.
     #[test]
     fn the_advice_for_a_node_that_is_locked_out_is_read() {
         let printed = r#"{ "may_fail": 0, "problems": [ {
@@ -218,5 +225,15 @@ mod tests {
 
         assert_eq!(status.problems[0].node.as_deref(), Some("n1"));
         assert_eq!(status.problems[0].command.as_deref(), Some("cman fence unfence n1"));
+    }
+
+    #[test]
+    fn a_machine_without_a_daemon_gives_no_advice() {
+        let printed = r#"{ "error": "The cluster daemon is not running.", "advice": "Start it." }"#;
+
+        let status: Status = serde_json::from_str(printed).unwrap();
+
+        assert!(status.problems.is_empty());
+        assert_eq!(status.may_fail, None);
     }
 }
