@@ -8,7 +8,6 @@ mod subnets;
 use super::pacemaker_words::PAGE;
 use cman_client::Connection;
 use cman_config::ServiceConfig;
-use cman_io::interface::interface_of;
 use cman_service::reports;
 use cman_tool_support::Failure;
 use std::net::IpAddr;
@@ -16,7 +15,7 @@ use std::net::IpAddr;
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
 
 /// Refuses an address that belongs to a node, is the network or broadcast address of a local
-/// subnet, or is in use by any machine. All other problems are left to the validation of the
+/// subnet, or is in use by another machine. All other problems are left to the validation of the
 /// configuration.
 pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<(), Failure> {
     if service.addresses.is_empty() {
@@ -61,34 +60,18 @@ fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure
 
     let subnet_interface = subnet.as_ref().map(|subnet| subnet.interface.as_str());
     let Some(interface) = interface.or(subnet_interface) else { return Ok(()) };
-    let in_use = |owner: &str, more_advice: &str| {
-        Failure::new(
-            format!("{address} is in use: {owner} answers for it on {interface}."),
-            format!(
-                "If Pacemaker, keepalived or another program still manages this address, take it \
-                 out of that program first: see {PAGE}.\nOtherwise choose a free \
-                 address.{more_advice}"
-            ),
-        )
-    };
 
-    // A machine does not answer its own probe.
-    if is_own(address, interface) {
-        return Err(in_use("this machine", ""));
-    }
     // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
-    // service may work all the same, so that is not a reason to refuse it.
+    // service may work all the same, so that is not a reason to refuse it. A machine does not answer
+    // its own probe, but its daemon refuses every address that the machine has.
     let Ok(Some(hardware_address)) = probe::owner(interface, address) else { return Ok(()) };
     let owner = hardware_address.map(|byte| format!("{byte:02x}")).join(":");
-    Err(in_use(
-        &format!("the machine {owner}"),
-        " If a proxy answers for free addresses, use `cman config edit`.",
+    Err(Failure::new(
+        format!("{address} is in use: the machine {owner} answers for it on {interface}."),
+        format!(
+            "If Pacemaker, keepalived or another program still manages this address, take it out \
+             of that program first: see {PAGE}.\nOtherwise choose a free address. If a proxy \
+             answers for free addresses, use `cman config edit`."
+        ),
     ))
-}
-
-/// Whether this machine has an address on this interface.
-fn is_own(address: IpAddr, interface: &str) -> bool {
-    // An address with a label is listed under a name such as `eth0:1`.
-    let own_interface = interface_of(address).ok().flatten();
-    own_interface.is_some_and(|own| own.name.split(':').next() == Some(interface))
 }

@@ -17,7 +17,11 @@ pub enum Refusal {
     /// A maintenance would lengthen the timeouts of a cluster that has a quorum device.
     #[error("{}", VoteChangeError::LongTokenWithDevice)]
     LongTokenWithDevice,
-    #[error("{address} is the address of {node}; give the service {service} a free one")]
+    #[error(
+        "{address} is the address of {node}; give the service {service} a free one. If Pacemaker, \
+         keepalived or another program has put it there, take it out of that program first, as \
+         cman-from-pacemaker(7) describes"
+    )]
     AddressOfNode { service: String, address: IpAddr, node: String },
     #[error(
         "an address or a step cannot pass from the service {from} to {to} at once; first run \

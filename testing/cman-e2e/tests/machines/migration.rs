@@ -180,7 +180,7 @@ fn an_instance_of_keepalived_becomes_a_service() -> Result<()> {
     // The address is refused while keepalived has it, on the master as well as on the backup.
     for machine in PAIR {
         let message = refusal(machines, machine, "service add lb --address 10.77.0.60/24")?;
-        expect_words(&message, &["10.77.0.60 is in use", "keepalived"])?;
+        expect_words(&message, &["10.77.0.60 is", "take it out of that program first"])?;
     }
 
     follow(machines, "Turn the notify scripts into a unit")?;

@@ -54,7 +54,9 @@ fn the_command_asks_the_network() -> Result<()> {
         ("10.99.0.50", in_use),
         ("fd77::50", in_use),
         ("10.99.0.50", "still manages this address"),
-        ("10.99.0.51", "is in use: this machine answers"),
+        // No machine answers its own probe, so it is the daemon that refuses this address.
+        ("10.99.0.51", "is the address of n1"),
+        ("10.99.0.51", "take it out of that program first"),
     ] {
         expect_words(
             &answer(&cluster, 1, &format!("service add a --address {address}"))?,
