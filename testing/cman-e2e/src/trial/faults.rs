@@ -107,10 +107,12 @@ impl Episode<'_> {
                 Cue::Repair => format!("{:.1?} after its repair, ", event.delay),
                 Cue::Boot => format!("{:.1?} after its machine is back, ", event.delay),
             };
-            parts.push(format!(
-                "{cue}{} on the {role} {name} for {:.1?}",
-                event.action, event.length
-            ));
+            let length = if event.length.is_zero() {
+                String::new()
+            } else {
+                format!(" for {:.1?}", event.length)
+            };
+            parts.push(format!("{cue}{} on the {role} {name}{length}", event.action));
         }
         parts.join("; ")
     }
