@@ -94,6 +94,13 @@ fn crash_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
     split_and_begin_merge(world, &other_three)?;
     world.crash(lost);
 
+    expect_only_survivors_listed(world, per_node)?;
+    heal(world)
+}
+
+/// One node has crashed. Waits until the others have finished their sync, and list the `per_node`
+/// group members of each running node, and no others.
+fn expect_only_survivors_listed(world: &mut World, per_node: usize) -> Check {
     let living = world.running_hosts();
     wait_together(world, token_timeout(world) * 4, &living)?;
     let lists_are_correct = move |world: &World| {
@@ -106,8 +113,7 @@ fn crash_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
         token_timeout(world) * 2,
         "running nodes list all running nodes",
         lists_are_correct,
-    )?;
-    heal(world)
+    )
 }
 
 /// A node starts, and its clients join groups during its first sync. It crashes a little later in
@@ -133,17 +139,7 @@ fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
     }
 
     world.crash(lost);
-    wait_together(world, token_timeout(world) * 4, &rest)?;
-    let lists_are_correct = move |world: &World| {
-        rest.iter()
-            .all(|&host| !is_syncing(world, host) && listed(world, host) == per_node * (NODES - 1))
-    };
-    until(
-        world,
-        token_timeout(world) * 2,
-        "running nodes list all running nodes",
-        lists_are_correct,
-    )?;
+    expect_only_survivors_listed(world, per_node)?;
     heal(world)
 }
 
