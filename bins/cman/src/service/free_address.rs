@@ -62,8 +62,8 @@ fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure
     let Some(interface) = interface.or(subnet_interface) else { return Ok(()) };
 
     // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
-    // service may work all the same, so that is not a reason to refuse it. A machine does not answer
-    // its own probe, but its daemon refuses every address that the machine has.
+    // service may work all the same, so that is not a reason to refuse it. A machine does not
+    // answer its own probe, but its daemon refuses every address that the machine has.
     let Ok(Some(hardware_address)) = probe::owner(interface, address) else { return Ok(()) };
     let owner = hardware_address.map(|byte| format!("{byte:02x}")).join(":");
     Err(Failure::new(

@@ -141,8 +141,8 @@ impl Period<'_> {
         host.observed && (crashed || stalled || cut_off)
     }
 
-    /// Whether a host has heard from its coordinator, which is faulty, of a newer configuration that
-    /// the host itself still does not have.
+    /// Whether a host has heard from its coordinator, which is faulty, of a newer configuration
+    /// that the host itself still does not have.
     fn gave_way_to_faulty_coordinator(&self, index: usize) -> bool {
         let host = &self.hosts[index];
         let Some(running) = &host.running else { return false };
