@@ -12,8 +12,9 @@ use rustix::{
     process::{Pid, Signal, kill_process},
 };
 use std::{
-    fs::File,
+    fs::{self, File},
     io::Read,
+    path::Path,
     sync::{Arc, Mutex, PoisonError, Weak},
     thread,
     time::{Duration, Instant},
@@ -48,14 +49,14 @@ pub(super) fn ensure_no_reset(machines: &Machines, numbers: &[usize]) -> Result<
     Ok(())
 }
 
-/// The timeout that `cman fence watchdog` chooses in a cluster with default settings. It is fixed
-/// here, because the `ioctl` that sets it does not reach the simulation.
-pub const TIMEOUT: Duration = Duration::from_secs(6);
+/// The timeout of the device until the guard sets one.
+const INITIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the pipe is read.
 const PERIOD: Duration = Duration::from_millis(20);
 
 /// A watchdog that kills its machine when it expires. The device is a named pipe, which a thread
-/// outside of the machine reads until this is dropped.
+/// outside of the machine reads until this is dropped. A pipe does not pass on the `ioctl` that
+/// sets the timeout, so `strace` writes the guard's `ioctl` calls to a file beside it.
 #[derive(Debug)]
 pub struct Watchdog {
     machine: usize,
@@ -74,21 +75,27 @@ impl Watchdog {
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR)?;
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let pipe = File::from(open(&path, flags, Mode::empty())?);
+        let ioctl_log = path.with_extension("ioctls");
 
         let resets = Arc::default();
         let weak = Arc::downgrade(&resets);
         let namespace = machines.lab.namespace(machine);
-        thread::spawn(move || watch(pipe, &namespace, &weak, after_reset));
+        thread::spawn(move || watch(pipe, &ioctl_log, &namespace, &weak, after_reset));
         Ok(Self { machine, resets })
     }
 
     /// Makes it the `/dev/watchdog` of its machine, also for later boots. cman must be installed.
     pub fn attach(&self, machines: &Machines) -> Result<()> {
+        // The file is appended to, because a device keeps its timeout when the guard restarts.
+        let stem = format!("/mnt/shared/{}", Lab::name(self.machine));
         let script = format!(
             "{FAKE_WATCHDOG}
-            echo L+ /dev/watchdog - - - - /mnt/shared/{}.watchdog >/etc/tmpfiles.d/watchdog.conf
-            systemd-tmpfiles --create watchdog.conf; systemctl restart cman-guard",
-            Lab::name(self.machine)
+            settings=/etc/systemd/system/cman-guard.service.d/test.conf
+            sed -i 's|-o /dev/null|-e trace=ioctl --output-append-mode -o {stem}.ioctls|' $settings
+            echo ReadWritePaths=/mnt/shared >>$settings
+            echo L+ /dev/watchdog - - - - {stem}.watchdog >/etc/tmpfiles.d/watchdog.conf
+            systemd-tmpfiles --create watchdog.conf
+            systemctl daemon-reload; systemctl restart cman-guard"
         );
         machines.run(self.machine, &script)?;
         Ok(())
@@ -104,6 +111,7 @@ impl Watchdog {
 /// Drives a [`Timer`] from the pipe, and kills the machine's systemd when the timer expires.
 fn watch(
     mut pipe: File,
+    ioctl_log: &Path,
     namespace: &str,
     resets: &Weak<Mutex<Vec<Instant>>>,
     after_reset: impl Fn(),
@@ -133,7 +141,8 @@ fn watch(
         if timer.renewed.is_some() && systemd.is_none() {
             systemd = find_init(namespace).ok().flatten();
         }
-        if timer.has_expired(Instant::now()) {
+        let timeout = timeout_in(&fs::read_to_string(ioctl_log).unwrap_or_default());
+        if timer.has_expired(Instant::now(), timeout) {
             timer = Timer::default();
             if systemd.take().is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok()) {
                 resets.lock().unwrap_or_else(PoisonError::into_inner).push(Instant::now());
@@ -145,6 +154,15 @@ fn watch(
         drop(resets);
         thread::sleep(PERIOD);
     }
+}
+
+/// The timeout that was set last, according to the output of `strace`.
+fn timeout_in(ioctl_log: &str) -> Duration {
+    let seconds = ioctl_log.rsplit_once("WDIOC_SETTIMEOUT, [").and_then(|(_, argument)| {
+        let (seconds, _) = argument.split_once(']')?;
+        seconds.parse().ok()
+    });
+    seconds.map_or(INITIAL_TIMEOUT, Duration::from_secs)
 }
 
 /// Follows the rules of a Linux watchdog device.
@@ -174,14 +192,26 @@ impl Timer {
         }
     }
 
-    fn has_expired(&self, now: Instant) -> bool {
-        self.renewed.is_some_and(|renewed| now >= renewed + TIMEOUT)
+    fn has_expired(&self, now: Instant, timeout: Duration) -> bool {
+        self.renewed.is_some_and(|renewed| now >= renewed + timeout)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(6);
+
+    #[test]
+    fn the_timeout_is_the_one_that_the_guard_has_set_last() {
+        let ioctl_log = "ioctl(3, WDIOC_SETTIMEOUT, [5]) = 0 (INJECTED)\n\
+                         ioctl(3, WDIOC_SETTIMEOUT, [16]) = 0 (INJECTED)\n\
+                         --- SIGHUP {si_signo=SIGHUP} ---\n";
+
+        assert_eq!(timeout_in(ioctl_log), Duration::from_secs(16));
+        assert_eq!(timeout_in(""), INITIAL_TIMEOUT);
+    }
 
     #[test]
     fn only_a_close_after_a_v_stops_the_timer() {
@@ -192,13 +222,13 @@ mod tests {
             let mut timer = Timer::default();
             timer.held_open(written, at(0));
             timer.held_open(b"", at(1));
-            assert!(!timer.has_expired(at(5)) && timer.has_expired(at(6)));
+            assert!(!timer.has_expired(at(5), TIMEOUT) && timer.has_expired(at(6), TIMEOUT));
 
             // If the first close does not stop the timer, it renews it. The second has no effect.
             timer.closed(at(2));
             timer.closed(at(3));
-            assert!(!timer.has_expired(at(7)));
-            assert_eq!(timer.has_expired(at(8)), expires);
+            assert!(!timer.has_expired(at(7), TIMEOUT));
+            assert_eq!(timer.has_expired(at(8), TIMEOUT), expires);
         }
     }
 }
