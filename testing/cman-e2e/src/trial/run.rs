@@ -226,6 +226,14 @@ impl Run<'_> {
         if recovered.is_err() {
             outage += client.present_gap();
         }
+        // In a rush, the client keeps its session. But the database is down for all new clients,
+        // and that is what cman has to record.
+        let downtimes = match (events, happenings.as_slice()) {
+            ([Event { action: Action::Rush, .. }], [rush]) if rush.failure.is_none() => {
+                vec![rush.time.clone()]
+            }
+            _ => outages,
+        };
         self.records.push(Record {
             happenings,
             time: since..self.judged_until,
@@ -247,7 +255,7 @@ impl Run<'_> {
             self.check_limits(limits);
         }
         if let ([event], Some(_), Some(self_reports)) = (events, limits, &mut self.self_reports)
-            && let Err(error) = self_reports.check_history(servers, event.action, since, &outages)
+            && let Err(error) = self_reports.check_history(servers, event.action, since, &downtimes)
         {
             self.add_violation(format!("{error:#}"));
         }
