@@ -117,7 +117,7 @@ impl Containers {
 
         // The network namespace outlives the machine, and would answer for its addresses.
         lab.plug(server, false)?;
-        // Writes that hang in the machine are lost with its power.
+        // What the machine has not written yet is lost with its power.
         hardware.data.control().discard_requests();
         hardware.witness.control().discard_requests();
         if self.machines.is_on(server)? {

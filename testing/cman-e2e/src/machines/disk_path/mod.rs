@@ -77,14 +77,14 @@ impl PathControl {
         *state.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Turns a hang into errors, for a machine that has been reset. A real reset discards the
-    /// pending writes, so they must not arrive after another machine has taken the disk.
+    /// Lets all requests fail, for a machine that has been reset or switched off.
+    ///
+    /// A real machine loses its pending and cached writes. Those of a container belong to the
+    /// shared kernel, which writes them when the last process has left the container's mounts. That
+    /// can be after another machine has taken the disk, because an `nsenter` that was paused
+    /// together with the container survives its reset.
     pub fn discard_requests(&self) {
-        let mut state = self.state();
-        if *state == PathState::Hangs {
-            *state = PathState::Fails;
-            self.0.changed.notify_all();
-        }
+        self.set(PathState::Fails);
     }
 }
 
