@@ -309,7 +309,8 @@ impl World {
     /// configuration.
     fn note_newer_config(&mut self, index: usize, datagram: &Datagram) {
         let Some(sender) = datagram.host else { return };
-        let version = |host: usize| self.hosts[host].in_force().config_version;
+        // A sender that is not among the hosts has no version, which is lower than any other.
+        let version = |host: usize| Some(self.hosts.get(host)?.in_force().config_version);
         if datagram.content.kinds.has(FrameKind::Hello)
             && version(sender) > version(index)
             && let Some(running) = &mut self.hosts[index].running
