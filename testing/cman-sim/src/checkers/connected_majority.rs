@@ -147,8 +147,8 @@ impl Period<'_> {
         let host = &self.hosts[index];
         let Some(running) = &host.running else { return false };
         let Some((heard_at, sender)) = running.heard_newer_config else { return false };
+        let Some(sender_host) = self.hosts.get(sender) else { return false };
 
-        let sender_host = &self.hosts[sender];
         let earlier_view = running.earlier_view.as_ref().map(|(_, view)| view);
         let mut views = running.view.iter().chain(earlier_view);
         let was_coordinator = views.any(|view| view.id.coordinator.node == sender_host.node);

@@ -309,7 +309,7 @@ impl World {
     /// configuration.
     fn note_newer_config(&mut self, index: usize, datagram: &Datagram) {
         let Some(sender) = datagram.host else { return };
-        // A sender that is not among the hosts has no version, which is lower than any other.
+        // The sender may have been removed from the simulation, and then has no version.
         let version = |host: usize| Some(self.hosts.get(host)?.in_force().config_version);
         if datagram.content.kinds.has(FrameKind::Hello)
             && version(sender) > version(index)
