@@ -157,6 +157,11 @@ impl Observations {
         overlaps
     }
 
+    /// Whether a machine has answered a question that was sent after this moment.
+    pub(super) fn has_answered(&self, machine: usize, moment: Instant) -> bool {
+        self.last_asked.get(&machine).is_some_and(|&asked| asked > moment)
+    }
+
     /// The machine that was seen last with this trace, if that was after this moment.
     pub(super) fn machine_with(&self, trace: Trace, moment: Instant) -> Option<usize> {
         let recent =

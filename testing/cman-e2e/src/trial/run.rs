@@ -325,9 +325,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until the observer sees everything somewhere. Otherwise it could be blind.
+    /// Waits until every machine answers the observer, and each trace is seen somewhere. Otherwise
+    /// the observer could be blind, or notice a boot only in the next episode.
     fn await_traces(&self) -> Result<()> {
         let now = Instant::now();
+        for machine in self.servers.all() {
+            self.servers.retry(WAIT_MAX, || {
+                let has_answered = self.observer.observations().has_answered(machine, now);
+                ensure!(has_answered, "{} cannot be observed", self.servers.name(machine));
+                Ok(())
+            })?;
+        }
         for trace in Trace::ALL {
             self.await_trace(trace, now)?;
         }
