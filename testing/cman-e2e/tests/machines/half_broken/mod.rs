@@ -155,7 +155,7 @@ fn test_node_with_local_data(pair: &SharedDiskPair) -> Result<()> {
     end_back_off()?;
     pair.run(1, "cman service set db --check true")?;
     let warned = pair.run(1, "cman --yes service test db 2>&1")?;
-    let proved = "port 5432 accepts connections; its check passes; a process uses /srv/db.";
+    let proved = "port 5432 accepts connections; its check passes; a process uses /srv/db;";
     expect_words(&warned, &["Warning: No process of db uses /srv/db on n2", proved])?;
 
     set("data_directory /srv/db/main")?;
