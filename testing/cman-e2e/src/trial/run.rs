@@ -217,7 +217,7 @@ impl Run<'_> {
             recovery.restore_redundancy()?;
             // The last steps may have moved the database once more.
             recovery.await_database(false)?;
-            self.await_traces()
+            self.await_full_observation()
         });
 
         self.judged_until = Instant::now();
@@ -320,14 +320,14 @@ impl Run<'_> {
         let mut recovery = Recovery::new(self.servers, self.repairs, self.client);
         recovery.await_database(false)?;
         recovery.restore_redundancy()?;
-        self.await_traces()?;
+        self.await_full_observation()?;
         self.judged_until = Instant::now();
         Ok(())
     }
 
     /// Waits until every machine answers the observer, and each trace is seen somewhere. Otherwise
     /// the observer could be blind, or notice a boot only in the next episode.
-    fn await_traces(&self) -> Result<()> {
+    fn await_full_observation(&self) -> Result<()> {
         let now = Instant::now();
         for machine in self.servers.all() {
             self.servers.retry(WAIT_MAX, || {
