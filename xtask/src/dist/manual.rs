@@ -17,7 +17,7 @@ const DIRECTORIES: &[&str] = &["docs/manual", "docs/development"];
 const ALL_LAYOUTS: &str = "installation.md";
 
 /// The documents that the package contains as Markdown.
-const DOCUMENTS: &[&str] = &["README.md", "SECURITY.md"];
+const DOCUMENTS: &[&str] = &["README.md", "CHANGELOG.md", "SECURITY.md"];
 
 /// Writes all pages and documents into `tree`, the directory from which the package is made.
 pub(super) fn fill(tree: &Path, layout: &Layout) -> Result<()> {
