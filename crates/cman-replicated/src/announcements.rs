@@ -71,8 +71,27 @@ impl Announcements {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::{Snapshots, release_tests::empty_snapshots};
+    use crate::message::Snapshots;
+    use cman_types::{Epoch, Incarnation, MemberId, Salt, ViewId};
     use cman_wire::field::read_all;
+
+    fn empty_snapshots() -> Snapshots {
+        let coordinator =
+            MemberId { node: node(1), incarnation: Incarnation(2), salt: Salt([3; 16]) };
+        Snapshots {
+            view: ViewId { epoch: Epoch(4), coordinator },
+            barriers: Default::default(),
+            fencing: Default::default(),
+            groups: Vec::new(),
+            ports: Default::default(),
+            announcement: Bytes::new(),
+            locks: Vec::new(),
+            view_history: None,
+            issued_tokens: Default::default(),
+            aged_grants: BTreeMap::new(),
+            memory: None,
+        }
+    }
 
     fn node(id: u32) -> NodeId {
         NodeId::new(id).unwrap()

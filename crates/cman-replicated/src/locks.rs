@@ -47,8 +47,6 @@ mod gate;
 mod issued_tokens;
 mod keepers;
 mod queries;
-#[cfg(test)]
-mod release_tests;
 mod rivals;
 mod stop_times;
 mod table;

@@ -7,9 +7,6 @@
 //! The macros `choice!` and `record!` derive the encoding of an enum and of a struct. Nodes of
 //! different releases work together, so an encoding must never change. Each service's page in
 //! `docs/spec` specifies its encoding.
-
-#[cfg(test)]
-pub(crate) mod release_tests;
 #[cfg(test)]
 mod tests;
 

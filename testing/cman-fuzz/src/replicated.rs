@@ -5,7 +5,7 @@
 //! they install a new *view* (an agreed list of members), they also synchronise by exchanging
 //! snapshots. Here, one of three members is faulty and sends arbitrary messages.
 
-use crate::{samples, seeds::member};
+use crate::seeds::member;
 use bytes::Bytes;
 use cman_replicated::{LockRules, Output, ReplicatedState, ViewInfo};
 use cman_types::{Epoch, FeatureLevel, Instant, Member, MemberId, View, ViewId};
@@ -27,6 +27,7 @@ struct Cluster(Vec<(MemberId, ReplicatedState)>);
 pub fn check(input: &[u8]) {
     let mut cluster = Cluster::new();
     cluster.install_view(Epoch(1));
+    cluster.deliver_pending_messages();
 
     let mut rest = input;
     while let Some((length, after_length)) = rest.split_first_chunk() {
@@ -39,6 +40,7 @@ pub fn check(input: &[u8]) {
 
     cluster.0.truncate(FAULTY);
     cluster.install_view(Epoch(2));
+    cluster.deliver_pending_messages();
     assert!(cluster.0.iter().all(|(_, state)| !state.is_syncing()));
     cluster.assert_agreement();
 }
@@ -71,7 +73,6 @@ impl Cluster {
                 &ViewInfo { view: &view, transitional, departed: &[], level },
             );
         }
-        self.deliver_pending_messages();
     }
 
     fn receive_from_faulty_member(&mut self, message: &[u8]) {
@@ -120,14 +121,16 @@ impl Cluster {
     }
 }
 
-/// Returns each sample message of each release, preceded by its length.
+/// Returns the messages with which the members synchronise, each preceded by its length. The corpus
+/// has the other kinds of messages.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    let with_length = |message: Vec<u8>| {
-        let length = u16::try_from(message.len()).ok()?;
-        Some([&length.to_be_bytes()[..], &message].concat())
-    };
-    samples::values_of_releases("service-messages.txt")
-        .into_iter()
-        .filter_map(with_length)
-        .collect()
+    let mut cluster = Cluster::new();
+    cluster.install_view(Epoch(1));
+
+    let mut seeds = Vec::new();
+    while let Some((_, message)) = cluster.next_message() {
+        let length = u16::try_from(message.len()).unwrap_or(u16::MAX);
+        seeds.push([&length.to_be_bytes()[..], &message].concat());
+    }
+    seeds
 }

@@ -1,7 +1,6 @@
 //! Reads files of the repository that serve as seeds for the fuzzer. Most are *samples*: examples
-//! of what each release has stored or sent, in `testing/releases/RELEASE/`.
+//! of what each release has stored, in `testing/releases/RELEASE/`.
 
-use data_encoding::HEXLOWER;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -16,16 +15,6 @@ pub(crate) fn in_directory(directory: &str) -> Vec<Vec<u8>> {
 pub(crate) fn of_releases(name: &str) -> Vec<Vec<u8>> {
     let releases = paths_in("testing/releases");
     releases.iter().filter_map(|release| fs::read(release.join(name)).ok()).collect()
-}
-
-/// Reads a sample in which each line ends with a value in hexadecimal, and returns these values
-/// from all releases.
-pub(crate) fn values_of_releases(name: &str) -> Vec<Vec<u8>> {
-    let text = of_releases(name).concat();
-    let text = String::from_utf8_lossy(&text);
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let values = lines.filter_map(|line| line.rsplit(' ').next());
-    values.filter_map(|value| HEXLOWER.decode(value.as_bytes()).ok()).collect()
 }
 
 /// Converts texts into inputs.

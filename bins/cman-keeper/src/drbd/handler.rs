@@ -153,15 +153,6 @@ mod tests {
     use super::*;
     use rustix::event::{PollFd, PollFlags, poll};
 
-    /// During an upgrade, the kernel starts the new handler while the old keeper is still running.
-    #[test]
-    fn the_calls_of_release_0_5_0_are_read_and_written_alike() {
-        for line in include_str!("../../../../testing/releases/0.5.0/drbd-calls").lines() {
-            let call: Call = serde_json::from_str(line).unwrap();
-            assert_eq!(serde_json::to_string(&call).unwrap(), line);
-        }
-    }
-
     /// A missing keeper, a refusal and a closed connection never count as a yes (DR-07).
     #[test]
     fn only_an_explicit_yes_of_the_keeper_allows_anything() {

@@ -14,7 +14,7 @@
 //!    [`SharedState::apply_trust`] then applies or erases whatever would avoid a fencing.
 
 #[cfg(test)]
-mod release_tests;
+mod stored_tests;
 
 use super::{
     Absence, AbsentState, FenceRecord, GuardPromise,

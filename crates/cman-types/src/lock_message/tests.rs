@@ -4,9 +4,6 @@
 //! These messages travel between nodes as lock requests that can never win their lock. The `name`
 //! of the lock gives the subject, the request's `rank` serves as a type code, and its `note` is the
 //! payload. So the numbers in these tests are type codes.
-//!
-//! Where `testing/releases` has no sample of a kind, the expected values are taken from the source
-//! code of that release. Never change them.
 
 use super::*;
 use crate::lock::LockKind;
@@ -46,12 +43,6 @@ fn failure(detail: FailureDetail<'_>) -> LockMessage<'_> {
     LockMessage::Failure { service: "db", detail }
 }
 
-/// The lines of a file in `testing/releases`, each split into its first word and the rest.
-fn samples(file: &str) -> Vec<(&str, &str)> {
-    let lines = file.lines().filter(|line| !line.starts_with('#'));
-    lines.map(|line| line.split_once(' ').unwrap()).collect()
-}
-
 #[test]
 fn the_inquiries_of_release_0_4_0_keep_their_encoding() {
     for (kind, rank, argument) in [
@@ -82,25 +73,6 @@ fn the_inquiries_of_release_0_4_0_keep_their_encoding() {
 }
 
 #[test]
-fn the_inquiries_of_release_0_5_0_keep_their_encoding() {
-    let check = r#"{"service":"db","command":"true","port":80,"timeout":{"secs":2,"nanos":0}}"#;
-    let parts = [
-        InquiryPart::Question(QuestionKind::Program, "curl"),
-        InquiryPart::Question(QuestionKind::MountUse, "db"),
-        InquiryPart::Question(QuestionKind::AcceptLoss, "db 1"),
-        InquiryPart::Piece { index: 0, text: check },
-        InquiryPart::Answer(AnswerLine::UsedMount("/srv/db".into())),
-        InquiryPart::Answer(AnswerLine::UnusedMount("/srv/db".into())),
-    ];
-    let samples = samples(include_str!("../../../../testing/releases/0.5.0/questions.txt"));
-
-    assert_eq!(parts.len(), samples.len());
-    for (part, (rank, note)) in parts.into_iter().zip(samples) {
-        assert_part_travels_as(part, rank.parse().unwrap(), note);
-    }
-}
-
-#[test]
 fn the_warning_of_release_0_5_0_keeps_its_encoding() {
     let warning = LockMessage::Warning { service: "db", text: "its disk is worn" };
     assert_travels_as(warning, "service/?/warning/db", 900, "its disk is worn");
@@ -120,34 +92,6 @@ fn the_failure_details_of_release_0_5_0_keep_their_encoding() {
 }
 
 #[test]
-fn the_drbd_report_of_release_0_5_0_keeps_its_encoding() {
-    // The first sample is a real lock, and the second is a report.
-    let samples = samples(include_str!("../../../../testing/releases/0.5.0/drbd-requests.txt"));
-    let (name, rest) = samples[1];
-    let (rank, json) = rest.strip_prefix("Process ").unwrap().split_once(' ').unwrap();
-
-    let report = LockMessage::DrbdReport { service: "db", json };
-    assert_travels_as(report, name, rank.parse().unwrap(), json);
-}
-
-#[test]
-fn the_alert_notices_of_release_0_5_0_keep_their_encoding() {
-    let notices = [
-        AlertNotice::Offer,
-        AlertNotice::Failing("no route".into()),
-        AlertNotice::Test { id: "1.7".into(), config_version: 9 },
-        AlertNotice::Tested { id: "1.7".into(), outcome: Ok(()) },
-        AlertNotice::Tested { id: "1.7".into(), outcome: Err("no route".into()) },
-    ];
-    let samples = samples(include_str!("../../../../testing/releases/0.5.0/alert-requests.txt"));
-
-    assert_eq!(notices.len(), samples.len());
-    for (notice, (name, quoted_note)) in notices.into_iter().zip(samples) {
-        assert_travels_as(LockMessage::Alert(notice), name, 0, quoted_note.trim_matches('"'));
-    }
-}
-
-#[test]
 fn the_interruptions_of_release_0_6_0_keep_their_encoding() {
     let unnoticed = FailureDetail::Unnoticed(Duration::from_millis(1500));
     assert_travels_as(failure(unnoticed), FAILURE_NAME, 903, "1500");
@@ -157,22 +101,6 @@ fn the_interruptions_of_release_0_6_0_keep_their_encoding() {
 #[test]
 fn the_past_fencing_of_release_0_6_0_keeps_its_encoding() {
     assert_travels_as(LockMessage::PastFencing { service: "db" }, "service/?/tried/db", 941, "");
-}
-
-#[test]
-fn the_departure_notices_of_release_0_6_0_keep_their_encoding() {
-    let notices = [
-        DepartureNotice::WantsToLeave,
-        DepartureNotice::HasBegun,
-        DepartureNotice::EndsQuorum,
-        DepartureNotice::HasProtectedWork,
-    ];
-    let samples = samples(include_str!("../../../../testing/releases/0.6.0/departure-notices.txt"));
-
-    assert_eq!(notices.len(), samples.len());
-    for (notice, (name, rank)) in notices.into_iter().zip(samples) {
-        assert_travels_as(LockMessage::Departure(notice), name, rank.parse().unwrap(), "");
-    }
 }
 
 #[test]

@@ -2,8 +2,7 @@
 //! cannot change unnoticed. Each line of that file has the name of a frame and its bytes in hex.
 //!
 //! An intended change needs a new wire version. `REWRITE=1 cargo test -p cman-wire golden` then
-//! rewrites the file, and the difference can be reviewed. The datagrams of past releases are kept
-//! separately in `testing/releases`, and never change.
+//! rewrites the file, and the difference can be reviewed.
 
 use super::samples;
 use crate::{Frame, WIRE_VERSION, codec};

@@ -1,7 +1,5 @@
 //! One sample frame of each kind. The values are arbitrary, but must not change, because their
-//! encodings are stored in `golden.txt` and in `testing/releases`.
-//!
-//! `cman-node/tests/stored_datagrams.rs` includes this file too.
+//! encodings are stored in `golden.txt`.
 
 use crate::frame::{
     Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,

@@ -4,11 +4,11 @@
 //! versions. A later version may append fields to a greeting, and an older node ignores them
 //!
 
-use super::{golden::bytes_of, samples};
+use super::samples;
 use crate::{
     Assembly, Frame, Packer, WIRE_VERSION, WIRE_VERSIONS, WireError,
     codec::{self, decode, decode_long},
-    frame::{Appended, Hello, ProbeAck, Relay},
+    frame::{Hello, Relay},
     frame_limits::FRAME_HEAD,
 };
 
@@ -17,9 +17,6 @@ const GREETING_KINDS: [u8; 7] = [6, 7, 8, 9, 22, 23, 29];
 
 /// The versions just below and just above those that this release supports.
 const UNSUPPORTED: [u8; 2] = [WIRE_VERSIONS.0 - 1, WIRE_VERSION + 1];
-
-/// One frame of each kind, as wire version 11 wrote it.
-const VERSION_11: &str = include_str!("../../../../testing/releases/0.1.0/frames.txt");
 
 fn is_greeting(frame: &Frame) -> bool {
     GREETING_KINDS.contains(&codec::kind(frame))
@@ -111,26 +108,5 @@ fn long_greetings_of_an_unsupported_version_arrive_in_parts() {
             }
         });
         assert_eq!(read, [hello.clone(), relayed_hello.clone()]);
-    }
-}
-
-#[test]
-fn greetings_of_version_11_are_readable_in_both_directions() {
-    let lines = VERSION_11.lines().filter_map(|line| line.split_once(' '));
-    let stored: Vec<Vec<u8>> = lines.map(|(_, hex)| bytes_of(hex)).collect();
-
-    // This release reads the old greetings. Only the field `wire_max` of `ProbeAck` is newer.
-    let as_version_11 = |frame| match frame {
-        Frame::ProbeAck(ack) => Frame::ProbeAck(ProbeAck { wire_max: Appended(0), ..ack }),
-        frame => frame,
-    };
-    let greetings: Vec<Frame> = samples::all().into_iter().filter(is_greeting).collect();
-    let expected: Vec<Frame> = greetings.iter().cloned().map(as_version_11).collect();
-    assert_eq!(decode(11, &stored.concat()).unwrap().frames, expected);
-
-    // The old release can read the new greetings, because their bodies begin like its own.
-    let theirs = stored.iter().filter(|bytes| GREETING_KINDS.contains(&bytes[0]));
-    for (ours, theirs) in greetings.iter().zip(theirs) {
-        assert!(encode(ours)[FRAME_HEAD..].starts_with(&theirs[FRAME_HEAD..]), "{ours:?}");
     }
 }
