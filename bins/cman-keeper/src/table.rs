@@ -112,10 +112,8 @@ impl Table {
     /// Publishes the version of the configuration on which the main thread has acted.
     pub(crate) fn set_version(&self, version: Option<u64>) {
         *self.version.lock() = version;
-        // Begin to poll as soon as the configuration is known, even if its *feature level*, which
-        // says what the cluster may use, does not allow services yet. A command that adds the first
-        // service can then ask before it raises the level, and leaves the level alone if the
-        // service is refused.
+        // Begin to poll as soon as the configuration is known, even if it has no services. The
+        // command that adds the first service asks the keepers about it beforehand.
         let is_idle = *self.interest.lock() == Interest::Nothing;
         if is_idle && version.is_some() {
             self.set_interest(Interest::RareQuestions);

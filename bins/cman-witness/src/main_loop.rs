@@ -17,7 +17,7 @@ use crate::{
 };
 use cman_client::{Error, ipc::ErrorCode};
 use cman_config::{Parsed, WitnessConfig};
-use cman_types::{ConfigId, FeatureLevel, witness::Question};
+use cman_types::{ConfigId, witness::Question};
 use cman_witness_log::{ProblemKind, Report};
 use std::{path::Path, thread, time::Duration};
 
@@ -33,7 +33,6 @@ pub(crate) struct InForce {
     id: Option<ConfigId>,
     pub(crate) witness: Option<WitnessConfig>,
     pub(crate) names: Names,
-    pub(crate) level: Option<FeatureLevel>,
     /// How long a member may be silent before it counts as dead.
     pub(crate) token: Duration,
     pub(crate) parsed: Option<Parsed>,
@@ -56,7 +55,6 @@ impl InForce {
                 id: Some(question.config),
                 witness: config.witness.clone(),
                 names,
-                level: Some(config.feature_level),
                 token: config.token,
                 parsed: Some(parsed),
             };

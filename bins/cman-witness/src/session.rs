@@ -146,7 +146,7 @@ impl<'a> Session<'a> {
     /// Adopts the settings of the daemon's configuration. Returns `false` if they no longer
     /// describe a voting witness with the same log, so that this session has to end.
     fn apply_settings(&mut self, in_force: &InForce) -> bool {
-        let (Some(configured), Some(level)) = (&in_force.witness, in_force.level) else {
+        let Some(configured) = &in_force.witness else {
             return false;
         };
         let WitnessConfig { id, location, endpoint, trial, .. } = configured;
@@ -155,7 +155,6 @@ impl<'a> Session<'a> {
             return false;
         }
 
-        self.voter.set_level(level);
         // The operator may have given this node newer access keys than the configured ones.
         let witness = local_keys::apply(&self.daemon.run_dir, configured);
         self.health.has_local_keys = witness != *configured;

@@ -154,7 +154,7 @@ fn start(
 
     let local_addresses = interfaces()?.into_iter().map(|interface| interface.address).collect();
     let history = History::new(state_dir.locked_path());
-    let (recorder, record_thread, node) = create_node(args, &prepared, &history)?;
+    let (recorder, record_thread, node) = create_node(args, &prepared)?;
     let lease = Arc::new(prepared.lease);
     // The companion is a second process, which tells the other nodes if this one crashes.
     let companion = Companion::start(&args.run_dir)
@@ -241,12 +241,8 @@ fn resolve_peers(prepared: &Prepared, engine: &EngineHandle) -> io::Result<()> {
 type NodeParts = (Arc<Mutex<Recorder>>, Option<JoinHandle<()>>, Node);
 
 /// Creates the node, with a recorder of its inputs.
-fn create_node(
-    args: &Args,
-    prepared: &Prepared,
-    history: &History,
-) -> Result<NodeParts, StartError> {
-    let setup = node_setup::setup(prepared, &args.run_dir, &args.state_dir, history)?;
+fn create_node(args: &Args, prepared: &Prepared) -> Result<NodeParts, StartError> {
+    let setup = node_setup::setup(prepared, &args.run_dir, &args.state_dir)?;
     let (to_file, thread) = match &args.record {
         None => (None, None),
         Some(path) => {

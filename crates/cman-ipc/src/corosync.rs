@@ -140,8 +140,7 @@ messages! {
             /// Its number.
             track: u64,
         } = 0x0076 => KEY_UNTRACK,
-        /// Like [`WitnessVote`](Self::WitnessVote), with two more fields that clusters use from
-        /// feature level 3 on.
+        /// Like [`WitnessVote`](Self::WitnessVote), with two more fields.
         WitnessVoteWithTerms {
             /// The ring.
             ring: WitnessRing,

@@ -20,7 +20,6 @@ use cman_service::{
     drbd,
     reports::{self, Holder, Report},
 };
-use cman_types::FeatureLevel;
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,12 +68,9 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
         return Err(Refusal::LongTokenWithDevice);
     }
 
-    // Below this feature level no service has ever run, so there is no running work to protect.
-    if old.feature_level >= FeatureLevel::SERVICES {
-        new_work::check(old, new, holders)?;
-        dropped_nodes::check(old, new, holders)?;
-        stop_times::check(old, new, holders)?;
-    }
+    new_work::check(old, new, holders)?;
+    dropped_nodes::check(old, new, holders)?;
+    stop_times::check(old, new, holders)?;
     check_discarded_copies(old, new, holders)?;
     check_units(old, new)?;
     check_source_agents(old, new)?;

@@ -85,7 +85,6 @@ pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> Cluster
         timing: timing(config),
         device_poll: config.device_poll,
         key,
-        feature_level: config.feature_level,
         safeguards: safeguards(parsed),
     }
 }

@@ -15,7 +15,8 @@ pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
     // The id is what is being computed, and the digest of the rules does not depend on it.
     let placeholder_id = ConfigId { version, hash: 0 };
-    let rules = cluster_config(parsed, placeholder_id, None).rules_digest();
+    let rules =
+        cluster_config(parsed, placeholder_id, None).rules_digest(parsed.config.feature_level.0);
 
     let key = key_check.unwrap_or("");
     let bytes = [&parsed.content_hash.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();

@@ -14,7 +14,7 @@ use cman_replicated::{
     BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceProgress, FenceRecord,
     GroupName, PortSet, Process, Session,
 };
-use cman_types::{ConfigId, FeatureLevel, Instant, NodeId};
+use cman_types::{ConfigId, Instant, NodeId};
 use tracing::debug;
 
 #[cfg(doc)]
@@ -231,13 +231,6 @@ impl Node {
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
         self.replicated.is_syncing()
-    }
-
-    /// The feature level, which says which features of newer releases the services may use in this
-    /// view (G-26).
-    #[must_use]
-    pub const fn feature_level(&self) -> FeatureLevel {
-        self.replicated.feature_level()
     }
 
     /// Statistics of the message stream of the view; `None` before the first view.

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
 use cman_replicated::{
     LockRules,
-    fencing::LastSeen,
     locks::{StopTime, WorkId},
 };
 use cman_types::{
@@ -121,7 +120,6 @@ impl NodeConfig {
 
     pub(crate) fn lock_rules(&self) -> LockRules {
         LockRules {
-            level: self.cluster.feature_level,
             version: self.cluster.id.version,
             working: self.nodes().filter(|node| !self.votes_only.contains(*node)).collect(),
             fenceable: self.fenceable.clone(),
@@ -179,8 +177,6 @@ pub struct Setup {
     pub abstains: bool,
     /// The locks of the units that former incarnations may have left running (LK-07).
     pub inherited_locks: Vec<LockName>,
-    /// For each other node, the last view in which an earlier incarnation saw it (FR-13).
-    pub last_seen: Vec<LastSeen>,
     /// Distinguishes this machine from others that have had its node id. It stays the same across
     /// reboots (FR-16).
     pub machine: u64,
@@ -217,7 +213,6 @@ impl Setup {
             vote_state: VoteState::default(),
             abstains: false,
             inherited_locks: Vec::new(),
-            last_seen: Vec::new(),
             machine: 0,
             memory: Bytes::new(),
             observe: false,

@@ -17,7 +17,6 @@ use cman_types::{Instant, View};
 impl Node {
     pub(crate) fn start_locks(&mut self) {
         self.replicated.set_lock_rules(self.setup.config.lock_rules());
-        self.replicated.set_last_seen(self.setup.last_seen.clone());
         // Units that the previous daemon has left running keep their locks (LK-07).
         for name in &self.setup.inherited_locks {
             self.replicated.inherit_lock(name.clone());

@@ -13,10 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_replicated::{
-    fencing::LastSeen,
-    locks::{StopTime, WorkId},
-};
+use cman_replicated::locks::{StopTime, WorkId};
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
@@ -41,7 +38,6 @@ record!(Setup {
     vote_state: VoteState,
     abstains: bool,
     inherited_locks: Vec<LockName>,
-    last_seen: Vec<LastSeen>,
     machine: u64,
     memory: Bytes,
     observe: bool,

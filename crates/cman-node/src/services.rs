@@ -9,7 +9,7 @@
 use cman_order::Message;
 use cman_proto::event::{Deliver, ViewChange};
 use cman_replicated::{Output, ViewInfo};
-use cman_types::{FeatureLevel, Instant, NodeId};
+use cman_types::{Instant, NodeId};
 use cman_wire::frame::{Change, MembershipReason};
 
 use crate::{
@@ -34,13 +34,12 @@ impl Node {
             .filter(|change| self.has_left_cleanly(change))
             .map(|change| change.node)
             .collect();
-        let level = self.feature_level_of(change);
 
         // The services must also know how this view can have quorum: whether it needs a quorum
         // device (a voter that is not a node), and whether it overlaps with every earlier quorum.
         self.replicated.set_needs_device(!self.is_majority_without_device(view));
         self.note_majority(view);
-        self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
+        self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed });
 
         // Clients must learn which members their groups have lost before they learn of the view.
         self.poll_services(now);
@@ -54,19 +53,6 @@ impl Node {
         // A node normally stops its work before it leaves. But one that was deleted from the
         // configuration leaves at once, and may still be writing to shared storage (FR-16).
         self.is_configured(change.node) || !self.replicated.may_write(change.node)
-    }
-
-    /// Returns the feature level of a new view, which says which features the services may use.
-    ///
-    /// If the view switches to another configuration, the level of that one applies, although this
-    /// node enters it only after it has installed the view (G-26).
-    fn feature_level_of(&self, change: &ViewChange) -> FeatureLevel {
-        match &self.next_config {
-            Some(next) if change.configuration == Some(next.cluster.id) => {
-                next.cluster.feature_level
-            }
-            _ => self.setup.config.cluster.feature_level,
-        }
     }
 
     /// Handles the outputs of the services. Returns whether there were any.

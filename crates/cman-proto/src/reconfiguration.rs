@@ -490,16 +490,10 @@ impl Engine {
         let has_timed_out = now >= proposal.until;
 
         // The content is known only after the caller has stored it on this node.
-        if let Some(next) = self.config_updates.stored(id) {
-            if let Err(error) = self.check_config_switch(now, next) {
-                return self.refuse_proposal(now, self.me().node, error.to_string().into());
-            }
-            // The feature level says which features the cluster may use. It may rise only while all
-            // nodes are members, and never falls (CF-11).
-            let nodes = self.view.iter().flat_map(|view| view.nodes()).collect();
-            if let Err((by, reason)) = self.cfg.check_level(next, &nodes) {
-                return self.refuse_proposal(now, by.unwrap_or(self.me().node), reason.into());
-            }
+        if let Some(next) = self.config_updates.stored(id)
+            && let Err(error) = self.check_config_switch(now, next)
+        {
+            return self.refuse_proposal(now, self.me().node, error.to_string().into());
         }
 
         let members = self.view.iter().flat_map(|view| view.ids());

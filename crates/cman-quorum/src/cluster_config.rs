@@ -10,9 +10,13 @@
 //! device: a log on shared storage, which records the half that has the vote.
 
 use crate::{Timing, VoteRules};
-use cman_types::{ConfigId, FeatureLevel, NodeId, NodeSet, VoteOptions, hash::fnv_1a};
+use cman_types::{ConfigId, NodeId, NodeSet, VoteOptions, hash::fnv_1a};
 use cman_wire::{Field, record};
 use core::time::Duration;
+
+/// The hash of a file that states a lower `feature_level` leaves out the tolerance. Different
+/// tolerances still give different hashes, through the timeouts that follow from them.
+const LEVEL_WITH_HASHED_TOLERANCE: u16 = 5;
 
 /// The part of a configuration that is the same on all nodes. It is only ever replaced as a whole.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -27,8 +31,6 @@ pub struct ClusterConfig {
     pub device_poll: Duration,
     /// The id of the cluster's encryption key, or `None` if the traffic is not encrypted.
     pub key: Option<u8>,
-    /// Which features the members may use. It stays low while older releases are in the cluster.
-    pub feature_level: FeatureLevel,
     /// The other settings on which absent nodes rely.
     pub safeguards: Safeguards,
 }
@@ -54,7 +56,6 @@ record!(ClusterConfig {
     timing: Timing,
     device_poll: Duration,
     key: Option<u8>,
-    feature_level: FeatureLevel,
     safeguards: Safeguards,
 });
 
@@ -76,7 +77,6 @@ impl ClusterConfig {
             timing: Timing::new(token),
             device_poll: Duration::from_secs(10),
             key: None,
-            feature_level: FeatureLevel::BASE,
             safeguards: Safeguards::default(),
         }
     }
@@ -87,18 +87,18 @@ impl ClusterConfig {
         self.rules.votes.contains_key(&node)
     }
 
-    /// A hash of the votes, the timeouts and the feature level, which goes into the `id`.
+    /// A hash of the votes and the timeouts, which goes into the `id`.
     ///
     /// Two releases with different defaults could derive different timeouts from the same file.
     /// This hash then gives them different ids, so they never form a cluster (CF-08).
     ///
-    /// For equal settings, all releases must compute the same hash. So the encoding is fixed by
-    /// section 5 of `docs/spec/configuration.md`, and a new field is appended only at the feature
-    /// levels that have it.
+    /// Nodes store ids, so the same file must always give the same hash. The encoding is therefore
+    /// fixed by section 5 of `docs/spec/configuration.md`. It depends on `stated_level`, which is
+    /// the file's attribute `feature_level`, although that attribute has no other effect.
     #[must_use]
-    pub fn rules_digest(&self) -> u64 {
+    pub fn rules_digest(&self, stated_level: u16) -> u64 {
         // These patterns name every field, so that the compiler points out a new one.
-        let Self { id: _, key: _, safeguards: _, rules, timing, device_poll, feature_level } = self;
+        let Self { id: _, key: _, safeguards: _, rules, timing, device_poll } = self;
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
         // `base_token` needs no place in the hash, because `heartbeat_interval`, which is in the
@@ -116,14 +116,14 @@ impl ClusterConfig {
         } = *timing;
 
         let out = &mut Vec::new();
-        feature_level.write(out);
+        stated_level.write(out);
         votes.write(out);
         (*expected_votes, *two_node, *wait_for_all).write(out);
         tie_breakers.write(out);
         last_man_standing.write(out);
         (token, heartbeat_interval, lease).write(out);
         (clock_error_ppm, stall_bound, *device_poll).write(out);
-        if *feature_level >= FeatureLevel::TOLERANCE {
+        if stated_level >= LEVEL_WITH_HASHED_TOLERANCE {
             tolerance.write(out);
         }
         fnv_1a(out)
@@ -178,46 +178,12 @@ impl ClusterConfig {
         self.safeguards.takeover == next.safeguards.takeover
             && self.device_times() == next.device_times()
     }
-
-    /// Checks whether `members` may switch to the feature level of `next` (CF-11).
-    ///
-    /// The level never falls, because that would admit older releases, which ignore state on which
-    /// the others rely. It rises only if all configured nodes are members, because each node has to
-    /// confirm that it supports the level, which it does by storing the new configuration.
-    ///
-    /// # Errors
-    /// Returns the node that prevents the switch, if there is one, and the reason for the operator.
-    pub fn check_level(
-        &self,
-        next: &Self,
-        members: &NodeSet,
-    ) -> Result<(), (Option<NodeId>, String)> {
-        let present = self.feature_level;
-        let wanted = next.feature_level;
-        if wanted < present {
-            let reason = format!(
-                "the feature level cannot fall from {present} to {wanted}: write \
-                 feature_level=\"{present}\" in <cluster>"
-            );
-            return Err((None, reason));
-        }
-
-        let absent = self.rules.votes.keys().copied().find(|&node| !members.contains(node));
-        if wanted > present && absent.is_some() {
-            let reason = format!(
-                "it is absent, so it cannot confirm that it supports feature level {wanted}: \
-                 start it, or remove it from the configuration first"
-            );
-            return Err((absent, reason));
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{n, set};
+    use crate::test_support::n;
     use std::collections::BTreeSet;
 
     const TOKEN: Duration = Duration::from_millis(1800);
@@ -226,24 +192,23 @@ mod tests {
         ClusterConfig::plain(3, TOKEN)
     }
 
-    /// If these values changed, this release could not form a cluster with release 0.2.0 (CF-08).
+    /// If these values changed, the ids that nodes have stored would be wrong (CF-08).
     #[test]
     fn the_digest_of_the_rules_never_changes() {
         let mut config = three_nodes();
-        assert_eq!(config.rules_digest(), 0x3184_03b5_d722_0924);
+        assert_eq!(config.rules_digest(1), 0x3184_03b5_d722_0924);
 
         config.rules.wait_for_all = true;
         config.rules.options.tie_breakers = vec![n(3), n(1)];
         config.rules.options.last_man_standing = Some(Duration::from_secs(7));
-        assert_eq!(config.rules_digest(), 0xae65_0c27_096d_41db);
+        assert_eq!(config.rules_digest(1), 0xae65_0c27_096d_41db);
     }
 
     /// Nodes that differ in any one of these settings must not form a cluster (CF-08).
     #[test]
     fn each_rule_changes_the_digest() {
-        let changes: [fn(&mut ClusterConfig); 14] = [
+        let changes: [fn(&mut ClusterConfig); 13] = [
             |_unchanged| {},
-            |config| config.feature_level.0 += 1,
             |config| config.rules.votes.extend([(n(2), 2)]),
             |config| config.rules.expected_votes += 1,
             |config| config.rules.two_node = true,
@@ -261,54 +226,8 @@ mod tests {
         let digests = changes.map(|change| {
             let mut config = three_nodes();
             change(&mut config);
-            config.rules_digest()
+            config.rules_digest(1)
         });
         assert_eq!(BTreeSet::from(digests).len(), changes.len());
-    }
-
-    /// A proposed switch of a cluster that has the nodes 1 to 3 and feature level 2 (CF-11).
-    struct Switch {
-        new_node_count: u32,
-        new_level: u16,
-        members: &'static [u32],
-    }
-
-    impl Switch {
-        /// If the switch is refused, the error is the node that prevents it.
-        fn check(&self) -> Result<(), Option<NodeId>> {
-            let present = ClusterConfig { feature_level: FeatureLevel(2), ..three_nodes() };
-            let mut next = ClusterConfig::plain(self.new_node_count, TOKEN);
-            next.feature_level = FeatureLevel(self.new_level);
-            present.check_level(&next, &set(self.members)).map_err(|(node, _reason)| node)
-        }
-    }
-
-    #[test]
-    fn a_switch_that_keeps_the_level_does_not_need_all_nodes() {
-        let switch = Switch { new_node_count: 3, new_level: 2, members: &[1, 2] };
-        assert_eq!(switch.check(), Ok(()));
-    }
-
-    #[test]
-    fn the_level_rises_only_if_all_configured_nodes_are_members() {
-        let with_all = Switch { new_node_count: 3, new_level: 3, members: &[1, 2, 3] };
-        assert_eq!(with_all.check(), Ok(()));
-
-        let without_n2 = Switch { members: &[1, 3], ..with_all };
-        assert_eq!(without_n2.check(), Err(Some(n(2))));
-
-        // A node that the switch adds checks the level when it starts.
-        let adding_n4 = Switch { new_node_count: 4, ..with_all };
-        assert_eq!(adding_n4.check(), Ok(()));
-
-        // A node that the switch deletes must be present, because a quorum may still need it.
-        let deleting_absent_n3 = Switch { new_node_count: 2, members: &[1, 2], ..with_all };
-        assert_eq!(deleting_absent_n3.check(), Err(Some(n(3))));
-    }
-
-    #[test]
-    fn the_level_never_falls() {
-        let switch = Switch { new_node_count: 3, new_level: 1, members: &[1, 2, 3] };
-        assert_eq!(switch.check(), Err(None));
     }
 }

@@ -84,10 +84,6 @@
 //! A node with `<unfence>` in its configuration also assumes after each start of its daemon that it
 //! is itself cut off from the storage, until its unfencing is reported (FR-15).
 //!
-//! The *feature level* tells which features all nodes support, and is low while some run an old
-//! release. Below level 3 there is no memory. At level 2, a restarted daemon still reports when it
-//! last saw each node, which can show that a *fenced* or *left* node has been back (FR-13).
-//!
 //! # Modules
 //!
 //! | module | what |
@@ -98,7 +94,7 @@
 //! | `persistence` | writes the memory, and waits for the disks of the others |
 //! | `trust` | decides whether the stored records are up to date |
 //! | `blockade` | notices that the others wait for the disk of this node |
-//! | `view_history` | what feature level 2 has instead of the memory |
+//! | `view_history` | finds returns of nodes that no running daemon has seen |
 //! | `guard_waits` | waits for guards again after an interruption of quorum |
 //! | `clients` | requests of this node's clients, and their timeouts |
 //! | `queries` | answers for the daemon and the locks |
@@ -140,7 +136,6 @@ pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
 pub use trust::Votes;
-pub use view_history::LastSeen;
 pub(crate) use view_history::ViewHistory;
 pub(crate) use writers::{Holdings, Token};
 

@@ -42,17 +42,13 @@
 //!
 //! Add a variant to each type in [`client`] and to `message::Message`, and a field with a new tag
 //! to `message::Snapshots`. Then call the service wherever [`ReplicatedState`] calls all others.
-//! Nodes with an earlier release ignore the new operations and snapshots. So the service needs a
-//! new feature level, and must refuse its clients while [`ReplicatedState::feature_level`] is
-//! lower.
+//! All members must know the new operations, so the version of the wire has to rise.
 //!
 //! # Example
 //!
 //! ```
 //! use cman_replicated::{GroupName, GroupRequest, Output, ReplicatedState, Session, ViewInfo};
-//! use cman_types::{
-//!     Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId,
-//! };
+//! use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let node = NodeId::new(1).ok_or("not a node id")?;
@@ -62,8 +58,7 @@
 //! // In a view of this node alone there is nothing to synchronize.
 //! let id = ViewId { epoch: Epoch(1), coordinator: me };
 //! let view = View { id, members: vec![Member { id: me, address: "127.0.0.1:5405".parse()? }] };
-//! let level = FeatureLevel::BASE;
-//! let info = ViewInfo { view: &view, transitional: &[node], departed: &[], level };
+//! let info = ViewInfo { view: &view, transitional: &[node], departed: &[] };
 //! state.on_view(Instant::ZERO, &info);
 //! assert_eq!(state.poll(), Some(Output::Synced { view: id }));
 //!

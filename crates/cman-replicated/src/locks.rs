@@ -144,9 +144,6 @@ pub enum LockOutcome {
 /// Why a request was refused. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum LockError {
-    /// The feature level is too low, so some nodes may run a release that has no locks.
-    #[error("locks need feature level 2, and the configuration has a lower one")]
-    Level,
     /// The other nodes could never take the lock over, because they could not fence its holder.
     #[error("this lock needs fencing, and the configuration has none for this node or its peer")]
     NoFencing,

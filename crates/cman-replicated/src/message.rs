@@ -148,16 +148,13 @@ pub(crate) struct Snapshots {
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
-    /// In which views the sender has last had quorum, and seen each node. Sent from *feature level*
-    /// 2 on. That level is a setting which says what all nodes of the cluster understand.
+    /// In which views the sender has last had quorum, and seen each node.
     pub(crate) view_history: Option<fencing::ViewHistory>,
-    /// What the sender stores on its disk about fencing. Sent from feature level 3 on.
+    /// What the sender stores on its disk about fencing.
     pub(crate) memory: Option<fencing::Memory>,
-    /// The latest fencing tokens of the sender's locks. Releases up to 0.5.0 neither send nor read
-    /// this. It changes no replicated state, so it needs no feature level.
+    /// The latest fencing tokens of the sender's locks.
     pub(crate) issued_tokens: locks::IssuedTokens,
-    /// How long ago the sender took locks over from absent nodes. Releases up to 0.6.0 neither send
-    /// nor read this, and it needs no feature level either.
+    /// How long ago the sender took locks over from absent nodes.
     pub(crate) aged_grants: locks::AgedGrants,
 }
 

@@ -14,7 +14,7 @@ use crate::{
     message::Message,
 };
 use bytes::Bytes;
-use cman_types::{FeatureLevel, NodeId, NodeSet, View, ViewId};
+use cman_types::{NodeId, NodeSet, View, ViewId};
 use cman_wire::{field::Item, record};
 use std::{collections::VecDeque, sync::Arc};
 
@@ -46,9 +46,6 @@ pub struct ViewInfo<'a> {
     pub transitional: &'a [NodeId],
     /// The nodes that have left the cluster cleanly, or are not configured any more.
     pub departed: &'a [NodeId],
-    /// The feature level of the view's configuration, which says what all members understand
-    /// (G-26).
-    pub level: FeatureLevel,
 }
 
 /// Something that the caller has to do. Outputs must be handled in the order in which they come.

@@ -13,7 +13,7 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{FenceStep, Fencing, Persistence, Standing, ViewHistory},
+    fencing::{FenceStep, Fencing, Persistence, Standing},
     groups::Groups,
     locks::{
         DepartureNotice, Departures, FencingFacts, ForeignGrant, LockName, LockRules, Locks, Return,
@@ -25,7 +25,7 @@ use crate::{
     sync::{Sync, SyncRound},
 };
 use bytes::Bytes;
-use cman_types::{Epoch, FeatureLevel, Instant, MemberId, NodeId, ViewId};
+use cman_types::{Epoch, Instant, MemberId, NodeId, ViewId};
 use cman_wire::field::{Rest, read_all};
 use core::time::Duration;
 
@@ -51,12 +51,10 @@ pub struct ReplicatedState {
     base_token: Duration,
     /// Writes the state of fencing to the disk.
     pub(crate) persistence: Persistence,
-    /// In which views this node has last had quorum, and seen the other nodes.
-    pub(crate) view_history: ViewHistory,
+    /// The last synced view in which this daemon had quorum; 0 if there is none.
+    pub(crate) quorate_in: Epoch,
     /// The number of the current view.
     epoch: Epoch,
-    /// Says which features all members of the current view support.
-    level: FeatureLevel,
     pub(crate) out: Outbox,
 }
 
@@ -76,9 +74,8 @@ impl ReplicatedState {
             sync: Sync::new(me, token_timeout),
             base_token: token_timeout,
             persistence: Persistence::default(),
-            view_history: ViewHistory::default(),
+            quorate_in: Epoch(0),
             epoch: Epoch(0),
-            level: FeatureLevel::BASE,
             out: Outbox::default(),
         }
     }
@@ -148,7 +145,7 @@ impl ReplicatedState {
 
         self.fencing.now = now;
         if is_quorate && let Some(epoch) = synced_view {
-            self.view_history.quorate_in = epoch;
+            self.quorate_in = epoch;
         }
         self.locks.takeovers.on_lease(now, lease_end, synced_view);
 
@@ -165,11 +162,6 @@ impl ReplicatedState {
         self.fencing.assert_invariants();
         self.persistence.schedule_write();
         self.fencing.update_guard_waits();
-        // Some answers to clients wait until the members have stored the change on their disks. At
-        // a feature level at which nothing is stored, they can be sent at once.
-        if !self.has_memory() {
-            self.fencing.answer_withdrawals(&mut self.out);
-        }
 
         // Tell the locks which absent nodes may still be writing (LK-05), or running a unit
         // (LK-12).
@@ -181,8 +173,7 @@ impl ReplicatedState {
             FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() };
         // No lock is granted while the picture may still change: during a sync, or before the
         // members have decided how far to trust what their disks say about absent nodes.
-        let view_permits_grants =
-            !self.is_syncing() && self.level >= FeatureLevel::LOCKS && !self.awaits_trust();
+        let view_permits_grants = !self.is_syncing() && !self.awaits_trust();
         self.locks.set_absent(facts, &possible_holders, view_permits_grants);
     }
 
@@ -232,7 +223,6 @@ impl ReplicatedState {
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         self.locks.token_floor.on_view(info.view, self.locks.me);
         self.epoch = view.epoch;
-        self.level = info.level;
 
         if self.sync.start_if_needed(now, view) {
             let snapshots = self.snapshots(now, view);
@@ -265,8 +255,8 @@ impl ReplicatedState {
             ports: self.ports.snapshot(),
             announcement: self.announcements.own.clone(),
             locks: self.locks.snapshot(),
-            view_history: self.view_history_for_sync(),
-            memory: self.has_memory().then(|| self.memory()),
+            view_history: Some(self.view_history_for_sync()),
+            memory: Some(self.memory()),
             issued_tokens: self.locks.issued_tokens.clone(),
             aged_grants: self.locks.takeovers.snapshot(now),
         }
@@ -430,13 +420,6 @@ impl ReplicatedState {
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
         self.sync.round.is_some()
-    }
-
-    /// The feature level of the view. A service sends only operations that belong to this level,
-    /// because some members may not know later ones (G-26).
-    #[must_use]
-    pub const fn feature_level(&self) -> FeatureLevel {
-        self.level
     }
 
     /// The size of the messages that wait for the end of a sync, in bytes.

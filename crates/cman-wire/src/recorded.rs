@@ -2,10 +2,9 @@
 //! *recordings*: the files in which a daemon saves its inputs, so that a run can be replayed.
 
 use crate::{error::WireError, field::Field, reader::Reader, record};
-use cman_types::{Epoch, FeatureLevel, Instant, NodeId, Process, VoteOptions, witness::ViewName};
+use cman_types::{Epoch, Instant, NodeId, Process, VoteOptions, witness::ViewName};
 use core::time::Duration;
 
-record!(FeatureLevel(u16));
 record!(ViewName { epoch: Epoch, coordinator: NodeId });
 record!(Process { node: NodeId, pid: u32 });
 record!(VoteOptions { tie_breakers: Vec<NodeId>, last_man_standing: Option<Duration> });

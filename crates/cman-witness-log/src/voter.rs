@@ -36,7 +36,7 @@ pub use tie::NetworkFaults;
 
 use crate::record::{FencedNodes, Record, Stamp};
 use cman_types::{
-    ConfigId, FeatureLevel, Instant, NodeId, NodeSet,
+    ConfigId, Instant, NodeId, NodeSet,
     hash::fnv_1a,
     witness::{Question, ViewName},
 };
@@ -159,8 +159,6 @@ pub struct Voter {
     /// Whether an operator has made a *declaration* that all absent nodes are off, so that this
     /// node may take the vote whichever nodes the last record names (W-08).
     may_take_vote: bool,
-    /// Whether the cluster's feature level supports sole votes, and `clear_at` in [`Output::Vote`].
-    has_sole_votes: bool,
     /// Whether the node has a sole vote.
     is_sole: bool,
     /// The earliest time for the next attempt to repeat a record.
@@ -200,7 +198,6 @@ impl Voter {
             voted: None,
             wants_to_write: false,
             may_take_vote: false,
-            has_sole_votes: false,
             is_sole,
             repeat_at: Instant::ZERO,
             is_serial: false,
@@ -219,11 +216,6 @@ impl Voter {
     pub const fn take(&mut self) {
         self.may_take_vote = true;
         self.round_at = None;
-    }
-
-    /// Sets the feature level of the configuration in force.
-    pub fn set_level(&mut self, level: FeatureLevel) {
-        self.has_sole_votes = level >= FeatureLevel::SOLE_VOTE;
     }
 
     /// The store serves one request at a time, as a disk does (DW-01).
@@ -301,14 +293,12 @@ impl Voter {
             self.renew_waiting_ring(question);
         }
 
-        // Below the feature level of sole votes, a node cannot be told that a vote counts later. It
-        // then gets no vote until its usual wait is enough to cover the remaining time (W-07).
-        let waits = standing == Standing::Waits;
-        if standing == Standing::Votes || (waits && self.has_sole_votes) {
-            self.vote(now, question, waits);
+        if matches!(standing, Standing::Votes | Standing::Waits) {
+            self.vote(now, question, standing == Standing::Waits);
+            // A declaration allows only one record, so it is used up once the log names these
+            // members.
+            self.may_take_vote = false;
         }
-        // A declaration allows only one record, so it is used up once the log names these members.
-        self.may_take_vote &= !matches!(standing, Standing::Votes | Standing::Waits);
 
         let was_writing =
             core::mem::replace(&mut self.wants_to_write, standing == Standing::Writes);
@@ -351,9 +341,7 @@ impl Voter {
         last.voted_ring = Some((question.ring, question.config));
 
         let ring = question.ring;
-        let is_alone = self.has_sole_votes
-            && question.suffices
-            && last.record.sole_member() == Some(self.node);
+        let is_alone = question.suffices && last.record.sole_member() == Some(self.node);
         let is_sole = is_alone && last.is_unshared;
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
             self.is_sole |= is_sole;
@@ -377,8 +365,7 @@ impl Voter {
     /// so it never takes the sole vote away from another member (W-08).
     fn may_take(&self, record: &Record, question: &Question) -> bool {
         let is_other_member = |node| node != self.node && question.members.contains(node);
-        self.may_take_vote
-            && !(self.has_sole_votes && record.sole_member().is_some_and(is_other_member))
+        self.may_take_vote && !record.sole_member().is_some_and(is_other_member)
     }
 
     /// Returns the whole delay for a node that has just started alone, unless it is over (W-16).
@@ -395,7 +382,7 @@ impl Voter {
             question.members.len() == 1 && named.len() > 1 && named.contains(self.node);
 
         // With short leases, the hold exceeds the wait by less than 5 % (1/20), if at all.
-        let are_leases_long = self.has_sole_votes && question.hold > question.wait * 21 / 20;
+        let are_leases_long = question.hold > question.wait * 21 / 20;
         // n1 notices the split within about 4/3 of a lease, and the hold is longer than a lease.
         let time = question.hold * 4 / 3 + question.wait;
         let must_defer = drops_others && are_leases_long && now < last.learned_at + time;

@@ -7,8 +7,8 @@
 
 use crate::seeds::member;
 use bytes::Bytes;
-use cman_replicated::{LockRules, Output, ReplicatedState, ViewInfo};
-use cman_types::{Epoch, FeatureLevel, Instant, Member, MemberId, View, ViewId};
+use cman_replicated::{Output, ReplicatedState, ViewInfo};
+use cman_types::{Epoch, Instant, Member, MemberId, View, ViewId};
 use std::time::Duration;
 
 /// The index of the member that sends the input. The two members before it work correctly.
@@ -49,10 +49,7 @@ impl Cluster {
     fn new() -> Self {
         let mut members = Vec::new();
         for id in (1..=3).filter_map(|node| member(node, 1)) {
-            let mut state = ReplicatedState::new(id, SYNC_TIME_MAX);
-            state
-                .set_lock_rules(LockRules { level: FeatureLevel::HIGHEST, ..LockRules::default() });
-            members.push((id, state));
+            members.push((id, ReplicatedState::new(id, SYNC_TIME_MAX)));
         }
         Self(members)
     }
@@ -67,11 +64,7 @@ impl Cluster {
             // The transitional members are those that come from the same previous view. Before the
             // first view, each member was alone.
             let transitional = if epoch == Epoch(1) { &[id.node][..] } else { &nodes };
-            let level = FeatureLevel::HIGHEST;
-            state.on_view(
-                Instant::ZERO,
-                &ViewInfo { view: &view, transitional, departed: &[], level },
-            );
+            state.on_view(Instant::ZERO, &ViewInfo { view: &view, transitional, departed: &[] });
         }
     }
 

@@ -18,7 +18,7 @@
 
 use crate::report::Describe;
 use cman_types::{
-    ConfigId, Epoch, FeatureLevel, Instant, NodeId, NodeSet,
+    ConfigId, Epoch, Instant, NodeId, NodeSet,
     witness::{Question, ViewName},
 };
 use cman_witness_log::{Answer, Consent, Output, Record, Request, RequestId, Voter};
@@ -160,9 +160,7 @@ fn question((epoch, members): Asked, log: &Log) -> Option<Question> {
 }
 
 fn voter(node: NodeId, is_sole: bool) -> Voter {
-    let mut voter = Voter::new(node, ID.to_owned(), is_sole);
-    voter.set_level(FeatureLevel::SOLE_VOTE);
-    voter
+    Voter::new(node, ID.to_owned(), is_sole)
 }
 
 impl Cluster {

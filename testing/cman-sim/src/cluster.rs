@@ -7,8 +7,8 @@
 use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
 use cman_replicated::locks::{LockName, StopTime};
 use cman_types::{
-    ConfigId, Epoch, FeatureLevel, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState,
-    hash::fnv_1a, timeouts::Timeouts,
+    ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState, hash::fnv_1a,
+    timeouts::Timeouts,
 };
 use core::{net::SocketAddr, time::Duration};
 use std::{collections::BTreeMap, sync::Arc};
@@ -67,8 +67,6 @@ pub struct Cluster {
     pub passive: bool,
     /// Nodes whose names do not resolve on the others.
     pub unresolved: Vec<NodeId>,
-    /// Which features the nodes may use.
-    pub feature_level: FeatureLevel,
     /// For locks that do not use the default: how long their work may take to stop after the lock
     /// is lost.
     pub stop_times: BTreeMap<LockName, StopTime>,
@@ -101,7 +99,6 @@ impl Cluster {
             links: 1,
             passive: false,
             unresolved: Vec::new(),
-            feature_level: FeatureLevel::BASE,
             stop_times: BTreeMap::new(),
             conf: None,
         }
@@ -261,7 +258,6 @@ impl Cluster {
             timing: self.timing(),
             device_poll: self.device_poll,
             key,
-            feature_level: self.feature_level,
             safeguards: Default::default(),
         };
         NodeConfig {
@@ -310,7 +306,6 @@ impl Cluster {
             config_content: "".into(),
             config_agreed: true,
             inherited_locks: Vec::new(),
-            last_seen: Vec::new(),
             machine: 0,
             memory: Default::default(),
             observe: true,

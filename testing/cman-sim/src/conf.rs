@@ -44,7 +44,6 @@ impl Cluster {
             tolerance: config.tolerance.unwrap_or_default(),
             long_token: config.maintenance.as_ref().and_then(|maintenance| maintenance.token),
             multicast: config.transport == Transport::Multicast,
-            feature_level: config.feature_level,
             conf: Some(Arc::new(Conf { text, parsed })),
             // All other fields get their defaults. The number of nodes only affects `votes`.
             ..Self::plain(0)

@@ -317,8 +317,6 @@ pub struct Host {
     // What a new daemon is told about earlier fencings and services.
     /// The id of the machine. It grows when the machine is replaced by another one (FR-16).
     pub machine: u64,
-    /// For each node, the epoch of the last view in which this host saw it (FR-13).
-    pub last_seen: BTreeMap<NodeId, cman_types::Epoch>,
     /// The locks of the systemd units that may run here, which a new daemon inherits (LK-07).
     pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
@@ -371,7 +369,6 @@ impl Host {
             observed: true,
             unit_files: BTreeSet::new(),
             machine: 0,
-            last_seen: BTreeMap::new(),
         }
     }
 

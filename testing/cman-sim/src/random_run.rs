@@ -18,7 +18,7 @@
 //! Several options are drawn from separate generators, whose seeds are mixed with a constant, so
 //! that they do not change the other draws.
 
-use cman_types::{FeatureLevel, Instant, MemberId, NodeId, Prng, View, VoteOptions};
+use cman_types::{Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
 
 use crate::{
@@ -215,9 +215,8 @@ fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
                 implicit_tolerance + up_to(&mut prng, cluster.token * 2 - implicit_tolerance);
             cluster.tolerance = drawn.max(TOLERANCE_MIN);
         }
-        _ => return,
+        _ => {}
     }
-    cluster.feature_level = FeatureLevel::TOLERANCE;
 }
 
 /// One cluster in five has a tie-breaker, and one in ten has `last_man_standing`.
@@ -678,8 +677,8 @@ pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
 }
 
 /// Each holder of a lock gets a *fencing token*, a growing number that is derived from the epoch of
-/// the view. While a node is absent, the epoch must keep up with the wall clock, so a cluster with
-/// locks may install a view with the same members again (LK-14). This removes such a view from
+/// the view. While a node is absent, the epoch must keep up with the wall clock, so a cluster
+/// may install a view with the same members again (LK-14). This removes such a view from
 /// `world.installed`, so that it does not count as a view change. Users are told in
 /// `docs/manual/concepts.md`, "A new view with the same members".
 fn excuse_view_for_fencing_tokens(world: &mut World) {
@@ -689,10 +688,8 @@ fn excuse_view_for_fencing_tokens(world: &mut World) {
             continue;
         };
 
-        let has_locks = host.cluster.feature_level >= FeatureLevel::LOCKS;
         let is_any_absent = view.members.len() < host.cluster.len();
-        if has_locks
-            && is_any_absent
+        if is_any_absent
             && view.ids().eq(earlier.ids())
             && let Some(last) = world.installed.iter().rposition(|(_, by)| *by == index)
         {

@@ -222,7 +222,7 @@ impl ClusterKeys {
         proposer: NodeId,
     ) -> Result<ConfigFile, String> {
         let key = self.key_to_propose(&parsed.config, content, proposer)?;
-        let content = &lineage.attached_to(content, parsed.config.feature_level);
+        let content = &lineage.attached_to(content);
         let state = self.state.lock();
         let sealed = self.seal_for(&state.keys(), key.as_ref(), content);
         let sealed = sealed.map_err(|error| format!("no random numbers: {error}"))?;

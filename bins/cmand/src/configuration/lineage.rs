@@ -5,14 +5,11 @@
 //! ordinary update, so that it can warn the operator (CF-15).
 
 use cman_config::Parsed;
-use cman_types::FeatureLevel;
 use core::fmt;
 
 /// How many versions are remembered.
 const LENGTH_MAX: usize = 256;
-/// On the network, the lineage is appended to the file as an XML comment. Each configuration names
-/// a *feature level*, which says what the nodes must support. A release that is too old for that
-/// level can then still parse the file, and report the level instead of a syntax error.
+/// On the network, the lineage is appended to the file as an XML comment.
 const OPENING: &str = "<!-- cman-lineage ";
 const CLOSING: &str = "-->";
 
@@ -58,12 +55,8 @@ impl Lineage {
         oldest.version <= replaced.version && !self.0.contains(replaced)
     }
 
-    /// Appends the lineage to a file that is sent to other nodes. Below [`FeatureLevel::LINEAGE`]
-    /// nothing is appended, because older releases would store the comment as a part of the file.
-    pub(crate) fn attached_to(&self, file: &[u8], level: FeatureLevel) -> Vec<u8> {
-        if level < FeatureLevel::LINEAGE {
-            return file.to_vec();
-        }
+    /// Appends the lineage to a file that is sent to other nodes.
+    pub(crate) fn attached_to(&self, file: &[u8]) -> Vec<u8> {
         [file, format!("{OPENING}{self}{CLOSING}").as_bytes()].concat()
     }
 }
@@ -122,21 +115,20 @@ mod tests {
         let stored = include_str!("../../../../testing/releases/0.4.0/lineage");
         let [first, second] = [1, 2].map(|version| config(version, "a"));
         let lineage = Lineage::of(&first, b"").followed_by(&second);
-        let sent = lineage.attached_to(b"", FeatureLevel::LINEAGE);
+        let sent = lineage.attached_to(b"");
         assert_eq!(String::from_utf8(sent).unwrap(), format!("<!-- cman-lineage {stored}-->"));
         assert_eq!(Lineage::of(&second, stored.as_bytes()), lineage);
     }
 
     #[test]
-    fn a_lineage_is_attached_from_level_3_on_and_detached_without_changing_the_file() {
+    fn a_lineage_is_attached_and_detached_without_changing_the_file() {
         let [first, second] = [1, 2].map(|version| config(version, "a"));
         let file = b"<cluster/><!-- own -->";
         let lineage = Lineage::of(&first, b"damaged").followed_by(&second);
 
-        assert_eq!(lineage.attached_to(file, FeatureLevel(2)), file);
         assert_eq!(detach(file).0, file);
 
-        let sent = lineage.attached_to(file, FeatureLevel::LINEAGE);
+        let sent = lineage.attached_to(file);
         let (received, text) = detach(&sent);
         assert_eq!((received, Lineage::of(&second, text)), (&file[..], lineage));
         assert_eq!(

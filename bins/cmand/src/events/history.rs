@@ -16,9 +16,7 @@ use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},
 };
-use cman_replicated::fencing::LastSeen;
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -75,18 +73,6 @@ impl History {
     /// The latest encoded events, oldest first.
     pub(crate) fn latest(&self) -> Vec<Bytes> {
         self.latest.lock().frames()
-    }
-
-    /// For each node, the last view (agreed list of members) in the history that contains it.
-    /// Fencing uses this to know which nodes have been members before a restart (FR-13).
-    pub(crate) fn last_seen(&self) -> Vec<LastSeen> {
-        let mut last = BTreeMap::new();
-        for message in self.latest().iter().filter_map(|event| event_of(event)) {
-            if let Event::View(view) = message.event {
-                last.extend(view.members.into_iter().map(|node| (node, view.epoch)));
-            }
-        }
-        last.into_iter().map(|(node, epoch)| LastSeen { node, epoch }).collect()
     }
 
     /// Whether this node's daemon has ended at least once since `wall_ns` (nanoseconds since 1970),

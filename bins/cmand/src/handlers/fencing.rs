@@ -15,10 +15,10 @@ use cman_ipc::{
     classic::{FenceStatus, FencingState, OpenFencing},
     event::{FencingChange, FencingEvent},
     fencing::{CheckResult, FencingStatus, Standing},
-    status::{GUARD_NOTE, LEVEL_NOTE},
+    status::GUARD_NOTE,
 };
 use cman_node::{FenceRecord, NodeStatus, Status};
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::NodeId;
 
 /// The reason with which a node leaves if its daemon has ended while its machine keeps running.
 const DAEMON_ENDED: &str = "ended";
@@ -124,14 +124,6 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
 fn fence_status(record: FenceRecord) -> FenceStatus {
     let FenceRecord { at, agent, fenced, .. } = record;
     FenceStatus { at, fenced, agent: agent.to_vec() }
-}
-
-/// Advises raising the feature level if services use fencing, and the level is too low for the
-/// nodes to store the state of fencing on disk.
-pub(super) fn level_note(config: &Config) -> Option<String> {
-    let is_needed = config.services.iter().any(|service| service.fencing);
-    (is_needed && config.feature_level < FeatureLevel::STORED_FENCING)
-        .then(|| LEVEL_NOTE.to_owned())
 }
 
 /// Says how soon the guard resets this machine without quorum, and in which cases it cannot.

@@ -192,7 +192,6 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
         notes.push(FENCES_ON_REQUEST.to_owned());
     }
     notes.extend(fencing::guard_note(context, status, &context.configuration.config()));
-    notes.extend(fencing::level_note(&context.configuration.config()));
     if context.keys.accepts_others() {
         notes.push(EARLIER_KEY_NOTE.to_owned());
     }

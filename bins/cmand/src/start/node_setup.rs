@@ -4,7 +4,6 @@
 use crate::{
     configuration::storage::ConfigStorage,
     context::StartupInfo,
-    events::history::History,
     start::{earlier_promises::FormerIncarnations, prepare::Prepared},
     start_error::StartError,
 };
@@ -25,7 +24,6 @@ pub(crate) fn setup(
     prepared: &Prepared,
     run_dir: &Path,
     state_dir: &Path,
-    history: &History,
 ) -> Result<Setup, StartError> {
     let Prepared { startup, state, incarnation, selection, .. } = prepared;
     let StartupInfo { config, own_node, interface, longest_token, .. } = startup;
@@ -40,7 +38,6 @@ pub(crate) fn setup(
         boot_id: &prepared.boot_id,
         system_start: clock::system_start(),
     };
-    let last_seen = history.last_seen();
 
     // The ids of the encryption keys, the current one first.
     let key_ids = prepared.keys.ids();
@@ -50,7 +47,7 @@ pub(crate) fn setup(
     // The node offers its configuration to others, together with its *lineage*: the list of the
     // versions that led to it.
     let lineage = ConfigStorage::new(state_dir).lineage(&parsed);
-    let content = lineage.attached_to(&selection.content, config.feature_level);
+    let content = lineage.attached_to(&selection.content);
 
     Ok(Setup {
         me: own_node.id,
@@ -73,7 +70,6 @@ pub(crate) fn setup(
         config_content: prepared.keys.seal(&content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
-        last_seen: last_seen.into_iter().filter(|seen| config.node(seen.node).is_some()).collect(),
         machine: machine_id_hash(),
         memory: fencing_memory(state_dir, state.cluster).into(),
         observe: false,

@@ -10,7 +10,7 @@
 use super::{Cluster, TOKEN, node_id};
 use bytes::Bytes;
 use cman_node::{ClusterConfig, Command, ConfigFile, Event, NodeConfig};
-use cman_types::{ConfigId, FeatureLevel, NodeId, hash::fnv_1a};
+use cman_types::{ConfigId, NodeId, hash::fnv_1a};
 use core::{ops::RangeInclusive, time::Duration};
 use std::collections::BTreeMap;
 
@@ -18,8 +18,7 @@ use std::collections::BTreeMap;
 const NEW_VERSION: u64 = 2;
 
 /// Returns a configuration file in the format of these tests: the version, the token timeout in
-/// milliseconds and the node ids, as in `2 2000 1 2 3`. A feature level may be appended, as in
-/// `2 2000 1 2 3 level 2`.
+/// milliseconds and the node ids, as in `2 2000 1 2 3`.
 pub(super) fn file(version: u64, token: Duration, nodes: impl Iterator<Item = u32>) -> Bytes {
     let nodes = nodes.fold(String::new(), |list, node| format!("{list} {node}"));
     format!("{version} {}{nodes}", token.as_millis()).into()
@@ -27,7 +26,6 @@ pub(super) fn file(version: u64, token: Duration, nodes: impl Iterator<Item = u3
 
 pub(super) fn parse(content: &[u8]) -> Box<NodeConfig> {
     let text = core::str::from_utf8(content).unwrap();
-    let (text, level) = text.split_once(" level ").unwrap_or((text, "1"));
     let mut numbers = text.split(' ').map(|number| number.parse::<u32>().unwrap());
     let version = numbers.next().unwrap();
     let token = numbers.next().unwrap();
@@ -38,7 +36,6 @@ pub(super) fn parse(content: &[u8]) -> Box<NodeConfig> {
     config.id = ConfigId { version: version.into(), hash: fnv_1a(content) };
     config.rules.expected_votes = u32::try_from(votes.len()).unwrap();
     config.rules.votes = votes;
-    config.feature_level = FeatureLevel(level.parse().unwrap());
     Box::new(NodeConfig::plain(config))
 }
 
@@ -56,13 +53,10 @@ impl Cluster {
 
         let refuse =
             |reason: &str| Command::RefuseConfig { id: file.id, reason: reason.to_owned() };
-        let needs_higher_level = || parse(&file.content).cluster.feature_level > FeatureLevel::BASE;
         let command = if self.disk_full == Some(id) {
             refuse("its disk is full")
         } else if self.configs_damaged {
             refuse("it does not open")
-        } else if self.old_release == Some(id) && needs_higher_level() {
-            refuse("it does not support the level")
         } else {
             let mut config = parse(&file.content);
             config.cluster.key = self.key;

@@ -7,7 +7,6 @@
 
 mod configuration;
 mod damaged_member;
-mod feature_level;
 
 use cman_crypto::Plain;
 use cman_node::{
@@ -63,8 +62,6 @@ struct Cluster {
     disk_hangs: Option<u32>,
     /// Whether all nodes refuse received configurations, as the daemon does with a damaged one.
     configs_damaged: bool,
-    /// The node whose release supports only the first feature level.
-    old_release: Option<u32>,
     /// For each node, the last view in which the members have finished exchanging their state.
     synced: BTreeMap<u32, ViewId>,
     /// The nodes that have left, and whether each has warned that its votes may still be expected
@@ -87,7 +84,6 @@ impl Cluster {
             disk_full: None,
             disk_hangs: None,
             configs_damaged: false,
-            old_release: None,
             synced: BTreeMap::new(),
             left: BTreeMap::new(),
         };

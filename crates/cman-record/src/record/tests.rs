@@ -29,7 +29,6 @@ pub(crate) fn config() -> NodeConfig {
         timing: Timing::new(Duration::from_secs(2)),
         device_poll: Duration::from_secs(10),
         key: Some(1),
-        feature_level: cman_types::FeatureLevel(2),
     };
     let addresses = [(two, "10.0.0.2:5405".parse().unwrap())].into();
     NodeConfig {
@@ -68,7 +67,6 @@ pub(crate) fn sample() -> RecordingHeader {
         config_content: "<cluster/>".into(),
         config_agreed: true,
         inherited_locks: Vec::new(),
-        last_seen: Vec::new(),
         machine: 7,
         memory: "memory".into(),
         observe: false,

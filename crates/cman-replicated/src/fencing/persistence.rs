@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{ReplicatedState, message::Message, output::Output};
 use bytes::Bytes;
-use cman_types::{Epoch, FeatureLevel, Instant, NodeId, NodeSet};
+use cman_types::{Epoch, Instant, NodeId, NodeSet};
 use cman_wire::{Field, choice, field::read_all, record};
 use core::time::Duration;
 
@@ -49,7 +49,7 @@ pub(crate) struct Position {
 
 record!(Position { epoch: Epoch, reports: u64 });
 
-/// A message about the memory. It is sent only if [`ReplicatedState::has_memory`].
+/// A message about the memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum MemoryOperation {
     /// The sender holds these locks, under which it may write to shared storage.
@@ -161,11 +161,6 @@ impl ReplicatedState {
         self.persistence.schedule_progress();
     }
 
-    /// Whether the members store a memory. They do not while the cluster may contain old releases.
-    pub(crate) fn has_memory(&self) -> bool {
-        self.feature_level() >= FeatureLevel::STORED_FENCING
-    }
-
     pub(crate) fn memory(&self) -> Memory {
         Memory {
             machine: self.persistence.machine,
@@ -217,7 +212,7 @@ impl ReplicatedState {
         if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
         }
-        if self.persistence.pending == Pending::Nothing || !self.has_memory() {
+        if self.persistence.pending == Pending::Nothing {
             return;
         }
 
@@ -361,8 +356,7 @@ impl ReplicatedState {
 
     /// Whether a restart of the others could make them forget that this node has joined.
     pub(super) fn is_join_unstored(&self) -> bool {
-        self.has_memory()
-            && self.persistence.stored_period != self.fencing.state.period_of(self.fencing.me)
+        self.persistence.stored_period != self.fencing.state.period_of(self.fencing.me)
     }
 
     /// The members for whose disks this node has waited for a long time (FR-18).

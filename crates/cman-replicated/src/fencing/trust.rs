@@ -107,7 +107,7 @@ impl ReplicatedState {
     /// the decision may be that nodes which count as off now have to be fenced again.
     pub(crate) fn awaits_trust(&self) -> bool {
         let stored = &self.fencing.state.stored;
-        self.has_memory() && stored.trust.is_none() && !stored.incomplete_members.is_empty()
+        stored.trust.is_none() && !stored.incomplete_members.is_empty()
     }
 
     /// Whether the memories prove that a node has never begun any work: they are fully trusted, and

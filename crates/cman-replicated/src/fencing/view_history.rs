@@ -6,24 +6,20 @@
 //!
 //! So when nodes meet and exchange their state in a *sync*, each adds a [`ViewHistory`] with what
 //! its disk says. Views are identified by their *epoch*, a number that grows with each view.
-//!
-//! This is the only such protection at feature level 2, which a cluster with older releases uses.
-//! From level 3 on, the members store the full state of each node in their [`super::Memory`]. They
-//! still send a view history then, because release 0.4.0 does, and fill it from that memory.
 
 use super::{Absence, state_machine::SharedState};
 use crate::{ReplicatedState, message::AllSnapshots};
-use cman_types::{Epoch, FeatureLevel, NodeId, limits::NODES_MAX};
+use cman_types::{Epoch, NodeId, limits::NODES_MAX};
 use cman_wire::{field::Item, record};
 use std::collections::BTreeMap;
 
 /// The last view that an earlier daemon of this node shared with another node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct LastSeen {
+pub(crate) struct LastSeen {
     /// The other node.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The epoch of that view.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
 }
 
 record!(LastSeen { node: NodeId, epoch: Epoch });
@@ -82,25 +78,12 @@ impl SharedState {
 }
 
 impl ReplicatedState {
-    /// Sets what this node's disk says about the views of its earlier daemons (FR-13).
-    pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
-        self.view_history.last_seen = last_seen;
-    }
-
-    /// What this member reports in a sync. Feature level 1 has no such report.
-    pub(crate) fn view_history_for_sync(&self) -> Option<ViewHistory> {
-        if self.feature_level() < FeatureLevel::LOCKS {
-            return None;
-        }
-
-        let mut history = self.view_history.clone();
-        // From feature level 3 on, the stored period of each node stands in for its last view.
-        if self.has_memory() {
-            let records = self.fencing.state.stored.nodes.iter();
-            history.last_seen = records
-                .map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) })
-                .collect();
-        }
-        Some(history)
+    /// What this member reports in a sync. The stored period of each node stands for the last view
+    /// in which it was seen.
+    pub(crate) fn view_history_for_sync(&self) -> ViewHistory {
+        let records = self.fencing.state.stored.nodes.iter();
+        let last_seen =
+            records.map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) }).collect();
+        ViewHistory { quorate_in: self.quorate_in, last_seen }
     }
 }

@@ -14,7 +14,7 @@
 //! for absent nodes, because its predecessor has already been through them (LK-06).
 
 use super::{Hindrance, LockKind, LockName, LockTerms, StopTime, WorkId};
-use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
+use cman_types::{Instant, NodeId, NodeSet, lock::STOP_TIME};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -43,10 +43,8 @@ pub(super) fn wait_without_keeper(kind: LockKind) -> Option<Duration> {
 }
 
 /// What the configuration in force says about locks.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct LockRules {
-    /// The feature level of the configuration.
-    pub level: FeatureLevel,
     /// The version of the configuration.
     pub version: u64,
     /// The nodes that may run programs, as opposed to those that only vote.
@@ -62,21 +60,6 @@ pub struct LockRules {
     pub works: BTreeMap<LockName, WorkId>,
     /// With `two_node`, the two nodes. Each of them then has quorum without the other.
     pub pair: Option<NodeSet>,
-}
-
-impl Default for LockRules {
-    fn default() -> Self {
-        Self {
-            level: FeatureLevel::BASE,
-            version: 0,
-            working: NodeSet::default(),
-            fenceable: NodeSet::default(),
-            unfencing: NodeSet::default(),
-            works: BTreeMap::new(),
-            stop_times: BTreeMap::new(),
-            pair: None,
-        }
-    }
 }
 
 impl LockRules {
@@ -126,7 +109,7 @@ pub(super) struct Gate {
     /// The absent nodes that may still be running a unit, and since when each is absent (LK-12).
     pub(super) possible_holders: BTreeMap<NodeId, Instant>,
     /// False while the members are still exchanging their state, or deciding which of their stored
-    /// fencing records to trust, and if the feature level has no locks.
+    /// fencing records to trust.
     pub(super) view_permits_grants: bool,
 }
 

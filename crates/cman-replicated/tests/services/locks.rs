@@ -5,10 +5,10 @@
 
 use crate::cluster::node_id;
 use cman_replicated::{
-    ClientEvent, LockOutcome, LockRequest, LockRules, Output, ReplicatedState, Session, ViewInfo,
+    ClientEvent, LockOutcome, LockRequest, Output, ReplicatedState, Session, ViewInfo,
     locks::{LockName, LockTerms},
 };
-use cman_types::{Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
+use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use core::time::Duration;
 
 /// The ends of the lease of a node that always has quorum, and of one that never has.
@@ -36,15 +36,13 @@ fn ranked(rank: u32) -> LockTerms {
 
 /// The node `id`, which has just installed a view of n1 and n2, and whose client requests the lock.
 fn requesting_node(id: u32, terms: LockTerms) -> ReplicatedState {
-    let level = FeatureLevel::LOCKS;
     let token_timeout = Duration::from_secs(2);
     let mut node = ReplicatedState::new(member(id), token_timeout);
-    node.set_lock_rules(LockRules { level, ..LockRules::default() });
 
     let address = ([10, 0, 0, 1], 5405).into();
     let members = [1, 2].map(|id| Member { id: member(id), address }).into();
     let view = View { id: ViewId { epoch: Epoch(1), coordinator: member(1) }, members };
-    let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[], level };
+    let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[] };
     node.on_view(Instant::ZERO, &info);
 
     let request = LockRequest::Acquire { id: 1, terms };

@@ -259,9 +259,7 @@ fn snapshots_repair_a_damaged_state() {
         [&[node_id(1), node_id(2)], &[node_id(1), node_id(2)], &[node_id(3)]];
     let mut snapshots = Vec::new();
     for (services, transitional) in nodes.iter_mut().zip(transitional_members) {
-        let level = services.feature_level();
-        services
-            .on_view(cluster.now, &ViewInfo { view: &view, transitional, departed: &[], level });
+        services.on_view(cluster.now, &ViewInfo { view: &view, transitional, departed: &[] });
         while let Some(out) = services.poll() {
             let Output::Multicast { payload, .. } = out else { panic!("{out:?}") };
             snapshots.push(payload);

@@ -14,7 +14,7 @@ use super::{GuardWatch, Input, Plan, Service, Work};
 use crate::planned_stop;
 use cman_config::{Parsed, Step};
 use cman_types::{
-    FeatureLevel, Instant, NodeId,
+    Instant, NodeId,
     lock::{LockKind, LockName, STOP_TIME},
     timeouts::Timeouts,
 };
@@ -39,8 +39,6 @@ const NODE_WAS_REPLACED: &str =
 pub struct KeeperConfig {
     /// The version of the configuration.
     pub version: u64,
-    /// Which features the cluster may use. Old levels have no locks.
-    pub level: FeatureLevel,
     /// The timeouts for the detection of failures.
     pub timeouts: Timeouts,
     /// The services that are meant for this node.
@@ -63,7 +61,6 @@ impl KeeperConfig {
         }
         Self {
             version: config.config_version,
-            level: config.feature_level,
             timeouts: config.timeouts(),
             services: config.services.iter().filter_map(planned).collect(),
             units,
@@ -274,8 +271,7 @@ impl Reconciler {
     pub fn next_sweep(&self) -> Option<Instant> {
         // Before a sweep releases any lock, the addresses of the earlier keeper must be gone. The
         // keeper needs the configuration to find them.
-        let has_locks = self.config()?.level >= FeatureLevel::LOCKS;
-        (self.is_connected && has_locks).then_some(self.sweep_at)
+        (self.is_connected && self.config().is_some()).then_some(self.sweep_at)
     }
 
     /// If a sweep is to be sent now, returns the locks that it must not release, because their

@@ -42,11 +42,9 @@ impl Voter {
         let is_recorded =
             |node| record.fenced.as_ref().is_some_and(|recorded| recorded.nodes.contains(node));
 
-        // Without `has_sole_votes`, older releases may be in the cluster, and a repeated record
-        // could interrupt the vote (W-07). As for any write, the members must have quorum with the
-        // witness (`suffices`), and the record must not come from a newer view (`stamp`).
-        let may_write =
-            self.has_sole_votes && question.suffices && record.stamp <= Stamp::of(question);
+        // As for any write, the members must have quorum with the witness (`suffices`), and the
+        // record must not come from a newer view (`stamp`).
+        let may_write = question.suffices && record.stamp <= Stamp::of(question);
         may_write && !fenced.nodes.iter().all(is_recorded)
     }
 }

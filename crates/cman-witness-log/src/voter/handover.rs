@@ -66,10 +66,8 @@ impl Voter {
         if let Some(last) = &mut self.last {
             last.is_unshared = false;
         }
-        // Tell the node that its vote is no longer sole, if the cluster supports such votes.
-        if self.has_sole_votes {
-            self.outputs.push_back(Output::Share);
-        }
+        // Tell the node that its vote is no longer sole.
+        self.outputs.push_back(Output::Share);
     }
 
     /// Returns the consent to publish. It lapses when the view changes, or the log has moved on.

@@ -145,9 +145,7 @@ impl Voter {
         if record.sole_member() != Some(self.node) {
             last.is_unshared = false;
             self.is_sole = false;
-            if self.has_sole_votes {
-                self.outputs.push_back(Output::Share);
-            }
+            self.outputs.push_back(Output::Share);
         }
 
         let base = last.number;

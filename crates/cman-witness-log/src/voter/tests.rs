@@ -61,16 +61,14 @@ impl Bench {
         Self { voter, log, now: Instant::ZERO, requests: 0 }
     }
 
-    /// Replaces the voter with a new one, at a feature level that permits sole votes.
+    /// Replaces the voter with a new one.
     fn restart(&mut self) {
         self.voter = Voter::new(NodeId::MIN, "a".into(), NO_SOLE_VOTE);
-        self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
     /// Like [`Self::restart`], but the node still has a sole vote from the previous voter.
     fn restart_with_sole_vote(&mut self) {
         self.voter = Voter::new(NodeId::MIN, "a".into(), SOLE_VOTE);
-        self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
     /// Appends a record for this question behind the voter's back, as another node or a delayed
@@ -240,12 +238,8 @@ fn a_new_vote_waits_for_the_longer_hold_of_the_previous_record() {
 /// Before the voter writes a record that names a second node, it has its node give up the sole vote
 /// (W-11).
 #[test]
-fn a_vote_is_sole_from_level_3_on_until_it_is_shared() {
+fn a_vote_is_sole_until_it_is_shared() {
     let mut bench = Bench::new();
-    assert_eq!(bench.run(&question(5, "1")), [Vote]);
-    assert!(!bench.voter.is_sole());
-
-    bench.voter.set_level(FeatureLevel::SOLE_VOTE);
     assert_eq!(bench.run(&question(5, "1")), [Vote]);
     assert!(bench.voter.is_sole());
 

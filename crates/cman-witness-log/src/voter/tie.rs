@@ -140,9 +140,8 @@ impl Voter {
         };
         // Report the vote only if it differs from the last one that was reported.
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
-            // `clear_at` is when the earlier holders of the vote can no longer act. Only a cluster
-            // whose feature level has sole votes understands it. Zero means the usual wait.
-            let clear_at = if self.has_sole_votes { last.clear_at } else { Instant::ZERO };
+            // `clear_at` is when the earlier holders of the vote can no longer act.
+            let clear_at = last.clear_at;
             self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole: false });
         }
     }

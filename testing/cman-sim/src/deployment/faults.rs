@@ -260,7 +260,6 @@ impl Deployment<'_> {
             mirror.replace_disk(host);
         }
         self.world.hosts[host].machine += 1;
-        self.world.hosts[host].last_seen.clear();
     }
 
     /// A round in which a machine is reinstalled with a hand-made `cluster.conf`, which has a

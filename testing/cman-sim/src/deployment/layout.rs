@@ -9,7 +9,7 @@ use cman_config::{
     Diagnostics, GuardConfig,
     combinations::{Arbiter, FenceKind, SIMULATED},
 };
-use cman_types::{FeatureLevel, NodeId, Prng};
+use cman_types::{NodeId, Prng};
 use core::time::Duration;
 
 use crate::cluster::{Cluster, address};
@@ -63,9 +63,6 @@ pub(crate) struct Layout {
     pub(crate) fencing: FenceKind,
     /// Whether a witness has its log on a shared disk.
     pub(crate) has_disk: bool,
-    /// The feature level at the start, which says which features the cluster may use. A command
-    /// that needs a newer feature may raise it later.
-    pub(crate) level: FeatureLevel,
     /// Whether the first service has its data on a DRBD resource of the first two hosts.
     pub(crate) has_drbd: bool,
     /// Whether the timeouts are the default ones. Otherwise they are drawn.
@@ -95,15 +92,14 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 }
 
 impl Layout {
-    /// A layout at the highest feature level, with random times and without DRBD. If it has a
-    /// witness, that uses a directory rather than a disk.
+    /// A layout with random times and without DRBD. If it has a witness, that uses a directory
+    /// rather than a disk.
     pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
         Self {
             nodes,
             arbiter,
             fencing,
             has_disk: false,
-            level: FeatureLevel::HIGHEST,
             has_drbd: false,
             has_default_times: false,
             tolerance_ms: None,
@@ -159,15 +155,12 @@ impl Layout {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let Times { token_ms, poll_ms, fail_delay, join_delay } =
             if self.has_default_times { Times::DEFAULT } else { Times::draw(prng) };
-        let draws_tolerance = !self.has_default_times && self.level >= FeatureLevel::TOLERANCE;
         let tolerance_ms =
-            if draws_tolerance { draw_tolerance_ms(prng) } else { self.tolerance_ms };
+            if self.has_default_times { self.tolerance_ms } else { draw_tolerance_ms(prng) };
         let tolerance = tolerance_ms.map(|ms| format!(r#" tolerance="{ms}""#)).unwrap_or_default();
 
-        // The witness may name an address that the nodes ping to test their own network.
-        let ping =
-            if self.level >= FeatureLevel::WITNESS_PING { r#" ping="10.0.0.254""# } else { "" };
-        let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
+        // The witness names an address that the nodes ping to test their own network.
+        let settings = format!(r#"id="sim" poll="{poll_ms}" ping="10.0.0.254""#);
         let arbiter = match self.arbiter {
             Arbiter::Majority => String::new(),
             Arbiter::Witness if self.has_disk => {
@@ -184,10 +177,9 @@ impl Layout {
             Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
         };
 
-        let level = self.level;
         let guard = if self.has_guard() { guard_element(tolerance_ms) } else { String::new() };
         format!(
-            r#"<cluster name="alpha" config_version="1" feature_level="{level}"{tolerance}>
+            r#"<cluster name="alpha" config_version="1" feature_level="5"{tolerance}>
 <totem token="{token_ms}"/>{arbiter}{guard}
 <fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
 <clusternodes>{nodes}</clusternodes>

@@ -82,17 +82,11 @@ impl Deployment<'_> {
             services: Covered::All,
             reason: String::new(),
         };
-        maintenance.with_outage(outage, self.world.hosts[on].in_force().feature_level)
+        maintenance.with_outage(outage, cman_types::FeatureLevel::HIGHEST)
     }
 
     /// Begins a short maintenance, or ends the present one. The other nodes may miss that change.
     pub(super) fn toggle_maintenance(&mut self, on: usize) -> Check {
-        // A maintenance raises the cluster's feature level to 3. Most runs that start at a lower
-        // level should stay there, so that the lower levels are tested too.
-        if !self.has_level_3(on) && !self.once_in(6) {
-            return Ok(());
-        }
-
         let length = self.seconds_up_to(SHORT_MAINTENANCE_SECONDS_MAX);
         let maintenance = self.maintenance(on, OUTAGE_MIN, length);
         let toggle = |this: &mut Self| {
@@ -129,11 +123,6 @@ impl Deployment<'_> {
     /// A round with a maintenance that goes as planned. The announced outage must have no effect,
     /// the maintenance must end, and a short outage just after the end must have no effect either.
     pub(super) fn maintain(&mut self, on: usize) -> Check {
-        // Below feature level 3, the command would have to raise the feature level, which fails
-        // while a node is absent (CF-11).
-        if !self.has_level_3(on) {
-            return Ok(());
-        }
         // `--outage` is not available with a quorum device (`docs/manual/maintenance.md`,
         // "Limits").
         if self.layout.arbiter == Arbiter::Device

@@ -64,7 +64,7 @@ pub(crate) mod waits;
 
 use cman_config::combinations::Arbiter;
 use cman_node_config::MaintenanceEnd;
-use cman_types::{FeatureLevel, MemberId, Prng, lock::LockKind};
+use cman_types::{MemberId, Prng, lock::LockKind};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,17 +124,7 @@ pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
     let layout = Layout::draw(&mut prng, run_options.nodes, required_arbiter);
 
     let has_disk = only_disks || run_options.seed % 2 == 1;
-    // Clusters that were upgraded from 0.3.0 stay at feature level 2, which has no witness on a
-    // disk.
-    let is_upgraded = !has_disk && run_options.seed % 4 == 2;
-    // Of the other clusters, one in seven has level 4.
-    let level = match run_options.seed % 7 {
-        _ if is_upgraded => FeatureLevel(2),
-        // At this level, a maintenance still has a token timeout instead of a tolerance.
-        0 => FeatureLevel(4),
-        _ => FeatureLevel::HIGHEST,
-    };
-    run_layout(run_options, Layout { has_disk, level, ..layout }, prng)
+    run_layout(run_options, Layout { has_disk, ..layout }, prng)
 }
 
 /// Runs one seed whose first service has its data on DRBD.
@@ -348,12 +338,6 @@ impl<'a> Deployment<'a> {
             self.run_for_up_to(Duration::from_secs(seconds_max))?;
         }
         Ok(())
-    }
-
-    /// Whether the configuration in force on a host has feature level 3 or higher. Maintenances,
-    /// stored knowledge about fencing and most settings of services need that level.
-    fn has_level_3(&self, host: usize) -> bool {
-        self.world.hosts[host].in_force().feature_level >= FeatureLevel(3)
     }
 
     /// Returns true with a probability of 1 in `times`.

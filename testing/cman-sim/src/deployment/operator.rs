@@ -25,7 +25,7 @@ use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{LockRequest, fencing::FORMER_MACHINE};
 use cman_service::Work;
 use cman_types::{
-    FeatureLevel, NodeId,
+    NodeId,
     lock::{LockName, MoveTarget},
 };
 use core::time::Duration;
@@ -240,8 +240,7 @@ impl Deployment<'_> {
     /// dead.
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
-        if config.feature_level >= FeatureLevel::TOLERANCE
-            && self.once_in(2)
+        if self.once_in(2)
             && let Some(tolerance) = draw_tolerance_ms(&mut self.prng).map(Duration::from_millis)
         {
             return self.switch_alone(on, |this| {

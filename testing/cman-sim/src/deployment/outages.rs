@@ -273,9 +273,9 @@ impl Deployment<'_> {
         // The guard is the program that promises a reset by the watchdog. Nodes that have all
         // restarted may be unable to trust their stored copy of that promise (FR-19;
         // `docs/manual/failover-times.md`, "When the cluster starts without a node").
-        let is_promise_known = quorate.iter().any(|other| {
-            !self.has_restarted(situation, *other) || self.remembers_absent_nodes(*other)
-        });
+        let is_promise_known = quorate
+            .iter()
+            .any(|other| !self.has_restarted(situation, *other) || self.remembers_absent_nodes());
         !needs_guard || (is_promise_known && !situation.hits(host, &[Mishap::DeadWatchdog]))
     }
 

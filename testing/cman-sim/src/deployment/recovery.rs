@@ -304,11 +304,11 @@ impl Deployment<'_> {
         }
     }
 
-    /// Whether the nodes still know after a restart that an absent node is off. They store that
-    /// from feature level 3 on, and trust it if a majority or a witness shows that it is current
+    /// Whether the nodes still know after a restart that an absent node is off. They store that,
+    /// and trust it if a majority or a witness shows that it is current
     /// (`docs/manual/failover-times.md`, "When the cluster starts without a node").
-    pub(super) fn remembers_absent_nodes(&self, on: usize) -> bool {
-        matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness) && self.has_level_3(on)
+    pub(super) const fn remembers_absent_nodes(&self) -> bool {
+        matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness)
     }
 
     /// Notes the hosts that the cluster has stored as off. It must not fence these again, nor ask
@@ -318,7 +318,7 @@ impl Deployment<'_> {
         let Some(on) = self.common_member() else { return };
         // After a declaration that nodes are off, the remaining nodes may not have stored their
         // state.
-        if !self.declared_off.is_empty() || !self.remembers_absent_nodes(on) {
+        if !self.declared_off.is_empty() || !self.remembers_absent_nodes() {
             return;
         }
 

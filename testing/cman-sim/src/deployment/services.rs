@@ -86,10 +86,10 @@ impl Deployment<'_> {
         let all_addresses = [address(index).to_string(), format!("fd00:1::1{index}/64@eth1")];
         let has_steps = fencing.is_some();
         let address_count = self.prng.index(all_addresses.len() + 1).max(usize::from(!has_steps));
-        let mut addresses = &all_addresses[..address_count];
+        let addresses = &all_addresses[..address_count];
         let all_steps = steps(index, fencing == Some(true));
         let step_count = if has_steps { 1 + self.prng.index(STEPS_MAX) } else { 0 };
-        let mut steps = &all_steps[..step_count];
+        let steps = &all_steps[..step_count];
 
         // A readiness check is more common for a service that consists only of addresses.
         let has_ready = if has_steps { self.once_in(3) } else { !self.once_in(3) };
@@ -103,13 +103,6 @@ impl Deployment<'_> {
         }
         if fencing == Some(false) && self.once_in(3) {
             values.push((&STOP_TIME, Value::seconds(8)));
-        }
-        if !self.has_level_3(on) {
-            // The cluster has an old feature level, which the run should keep. The settings above
-            // would raise the level to 3, and so would a second address or step.
-            values.clear();
-            addresses = addresses.get(..1).unwrap_or_default();
-            steps = steps.get(..1).unwrap_or_default();
         }
         if !nodes.is_empty() && self.once_in(2) {
             values.push((&FAILBACK, Value::Switch(true)));
@@ -303,9 +296,6 @@ impl Deployment<'_> {
     /// neither restart nor move the service (KP-24). When the maintenance ends, it must start the
     /// step if the administrator has forgotten to (KP-25).
     pub(super) fn upgrade_service(&mut self, victim: usize) -> Check {
-        if !self.has_level_3(victim) {
-            return self.disturb(victim);
-        }
         let Some(service) = self.settled_service(|service| !service.steps.is_empty())? else {
             return self.disturb(victim);
         };

@@ -191,8 +191,7 @@ impl Deployment<'_> {
     }
 
     /// The store of the witness is unreachable, and the program that talks to it may restart
-    /// meanwhile. From feature level 3 on, a sole survivor must keep its quorum nevertheless
-    /// (W-11).
+    /// meanwhile. A sole survivor must keep its quorum nevertheless (W-11).
     fn lose_store(&mut self, host: usize) -> Check {
         if self.layout.arbiter != Arbiter::Witness {
             return Ok(());
@@ -212,7 +211,7 @@ impl Deployment<'_> {
         self.rotate_key(host)?;
         self.run_for_up_to(STORE_OUTAGE_MAX / 2)?;
 
-        let has_sole_vote = self.living_hosts() == [host] && self.has_level_3(host);
+        let has_sole_vote = self.living_hosts() == [host];
         if has_sole_vote { kept_quorum(self.world, &[host]) } else { Ok(()) }
     }
 

@@ -199,8 +199,7 @@ impl Deployment<'_> {
     /// higher weight.
     fn draw_mishap(&mut self, choice: &[Mishap]) -> Mishap {
         let layout = self.layout;
-        let may_maintain = layout.arbiter != Arbiter::Device
-            && self.living_hosts().iter().all(|host| self.has_level_3(*host));
+        let may_maintain = layout.arbiter != Arbiter::Device;
         let weight = |mishap| match mishap {
             Mishap::Maintenance => usize::from(may_maintain),
             Mishap::Store => usize::from(layout.arbiter == Arbiter::Witness),

@@ -79,7 +79,7 @@ impl Deployment<'_> {
             return Ok(false);
         };
         let config = &conf.parsed.config;
-        let remembers_absent = self.remembers_absent_nodes(holder);
+        let remembers_absent = self.remembers_absent_nodes();
         let is_failover = matches!(case, Case::PowerCut { .. } | Case::SlowDevice { .. });
 
         // The cases with a reboot have a promised time only if the nodes can trust what they have

@@ -192,7 +192,7 @@ impl Machines {
             return self.reset(world, index);
         }
 
-        if self.reports_promises && !simulated.is_dead && machine.watchdog != Watchdog::Distrusted {
+        if !simulated.is_dead && machine.watchdog != Watchdog::Distrusted {
             simulated.update_promise(world, index, times);
         }
         if is_quorate {

@@ -29,7 +29,7 @@ use cman_replicated::fencing::{
     FencingStatus,
     automatic::{Methods, Settings},
 };
-use cman_types::{FeatureLevel, MemberId, Prng};
+use cman_types::{MemberId, Prng};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -104,10 +104,6 @@ pub(crate) struct Machines {
     machines: Vec<Machine>,
     /// How all nodes are fenced, unless a `cluster.conf` sets the methods.
     method: Method,
-    /// Whether each guard tells the cluster how long it needs to stop its machine. At the base
-    /// feature level, guards do not. The fence agents are then assumed to know this time, because
-    /// the simulation has no operator who could confirm a fencing.
-    reports_promises: bool,
     prng: Prng,
     /// The commands that fence devices have received, and not yet carried out.
     commands: Vec<DeviceCommand>,
@@ -162,7 +158,6 @@ impl Machines {
         Self {
             machines: world.hosts.iter().map(|_| Machine::default()).collect(),
             method,
-            reports_promises: world.cluster().feature_level > FeatureLevel::BASE,
             prng: Prng::new(seed),
             commands: Vec::new(),
             sessions: 0,

@@ -15,7 +15,7 @@
 use cman_config::GUARD_AGENT;
 use cman_ipc::fencing::{CheckResult, FenceForecast};
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
-use cman_quorum::guard::{Guard, ResetWait};
+use cman_quorum::guard::ResetWait;
 use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, JobOutcome, Settings, Turn},
@@ -24,7 +24,7 @@ use cman_replicated::fencing::{
 use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeId, VoteChange};
 use core::time::Duration;
 
-use super::{DeviceCommand, Machines, Method, WATCHDOG, observe};
+use super::{DeviceCommand, Machines, Method, observe};
 use crate::{
     clock::{Real, nanos},
     world::World,
@@ -405,11 +405,8 @@ impl Machines {
         }
         let promised_ms =
             status.of(attempt.decision.victim().node).and_then(|victim| victim.guard_ms);
-        let within = match promised_ms {
-            Some(ms) => Duration::from_millis(ms.into()),
-            None if self.reports_promises => return Some(End::Failed),
-            None => Guard::resets_within(self.stop_time, WATCHDOG),
-        };
+        let Some(promised_ms) = promised_ms else { return Some(End::Failed) };
+        let within = Duration::from_millis(promised_ms.into());
 
         attempt.stage = Stage::WaitingForGuard(within);
         if attempt.decision.is_automatic() {

@@ -356,7 +356,6 @@ impl Keeper {
             Some(parsed) => KeeperConfig::of(parsed, host.node, had_quorum),
             None => KeeperConfig {
                 version: cluster.config_version,
-                level: cluster.feature_level,
                 timeouts: Timeouts { token: cluster.token, ..Timeouts::default() },
                 services: self.fixed_services.clone(),
                 units: Default::default(),

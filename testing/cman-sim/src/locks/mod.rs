@@ -33,7 +33,7 @@ use cman_node::{Command, Session};
 use cman_replicated::{LockOutcome, locks::StopTime};
 use cman_service::{Plan, Work};
 use cman_types::{
-    Epoch, FeatureLevel, Instant, MemberId, Prng,
+    Epoch, Instant, MemberId, Prng,
     lock::{LockKind, LockName, STOP_TIME},
 };
 use core::time::Duration;
@@ -57,15 +57,10 @@ use system::{Part, RESOURCES, System, UNITS};
 /// How often the programs and the checks run. An event about a lock makes them run at once.
 const STEP: Duration = Duration::from_millis(20);
 
-/// A cluster whose feature level has locks.
-pub(crate) fn cluster(nodes: usize) -> Cluster {
-    Cluster { feature_level: FeatureLevel::LOCKS, ..Cluster::plain(nodes) }
-}
-
 /// Gives the unit of a lock more time to stop after the lock is lost.
 pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> Cluster {
     let stop_times = name(lock).map(|name| (name, StopTime(time))).into_iter().collect();
-    Cluster { feature_level: FeatureLevel::STOP_TIME, stop_times, ..cluster }
+    Cluster { stop_times, ..cluster }
 }
 
 /// Draws the durations and the random choices of the simulated programs.

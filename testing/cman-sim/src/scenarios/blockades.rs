@@ -12,7 +12,7 @@ use cman_config::combinations::{Arbiter, FenceKind};
 use cman_node::Session;
 use cman_replicated::{LockRequest, locks::MoveTarget};
 use cman_types::{
-    FeatureLevel, Prng,
+    Prng,
     lock::{LockKind, LockName},
 };
 use core::time::Duration;
@@ -73,13 +73,10 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.into_iter().filter_map(scenario).collect()
 }
 
-/// A cluster with the two fenced services, at the lowest feature level at which members store
-/// grants. `arbiter` decides who wins a split, and `attributes` are added to service b.
+/// A cluster with the two fenced services. `arbiter` decides who wins a split, and `attributes`
+/// are added to service b.
 fn cluster(nodes: usize, arbiter: Arbiter, attributes: &str) -> Option<Cluster> {
-    let layout = Layout {
-        level: FeatureLevel::STORED_FENCING,
-        ..Layout::new(nodes, arbiter, FenceKind::Power)
-    };
+    let layout = Layout::new(nodes, arbiter, FenceKind::Power);
     let drawn = layout.cluster(&mut Prng::new(1)).ok()?;
 
     let [first, second, ..] = UNITS;

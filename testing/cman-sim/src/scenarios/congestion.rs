@@ -91,7 +91,7 @@ pub(super) fn all() -> Vec<Scenario> {
     }
 
     let text = "one member has 4 Mbit/s, and a program beside the sender takes free locks";
-    all.push(Scenario::new("lock-beside-flood", text, locks::cluster(3), |world, _| {
+    all.push(Scenario::new("lock-beside-flood", text, Cluster::plain(3), |world, _| {
         lock_beside_flood(world)
     }));
     all

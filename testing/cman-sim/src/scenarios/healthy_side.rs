@@ -9,7 +9,6 @@
 //! A node "acts" when it has quorum. A "token" is the token timeout, after which a silent member
 //! counts as dead.
 
-use cman_types::FeatureLevel;
 use core::time::Duration;
 
 use super::{
@@ -35,22 +34,13 @@ const TAKEOVER: Duration = Duration::from_secs(7);
 const DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cluster = |nodes, token, feature_level| Cluster {
-        feature_level,
-        ..witness::cluster(nodes, token, POLL)
-    };
-    let pair = cluster(2, TOKEN, FeatureLevel::SOLE_VOTE);
-    let slow_pair = cluster(2, TOKEN * 6, FeatureLevel::WITNESS);
-    let four = cluster(4, TOKEN, FeatureLevel::SOLE_VOTE);
+    let pair = witness::cluster(2, TOKEN, POLL);
+    let slow_pair = witness::cluster(2, TOKEN * 6, POLL);
+    let four = witness::cluster(4, TOKEN, POLL);
 
     let cases: [(&str, &str, &Cluster, PlainSteps); 13] = [
         ("pulled-cable", "W-17: the node with a carrier wins", &pair, pulled_cable),
-        (
-            "long-token-tie",
-            "W-17: the same with a long token, at level 2",
-            &slow_pair,
-            pulled_cable,
-        ),
+        ("long-token-tie", "W-17: the same with a long token", &slow_pair, pulled_cable),
         ("dead-port", "W-17: the node whose pings are answered wins", &pair, dead_port),
         (
             "gateway-down",

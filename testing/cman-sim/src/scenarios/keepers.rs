@@ -30,8 +30,9 @@ use super::{
     locks::{PATIENCE, first_holder},
 };
 use crate::{
+    cluster::Cluster,
     deployment::{Deployment, layout::Layout},
-    locks::{Keepers, cluster},
+    locks::Keepers,
     violation::{Check, Violation},
     world::World,
 };
@@ -49,7 +50,7 @@ const CASES: [(&str, &str, PlainSteps); 3] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     let case = |(name, text, steps): (&str, &'static str, PlainSteps)| {
-        Scenario::new(name, text, cluster(3), move |world, _| steps(world))
+        Scenario::new(name, text, Cluster::plain(3), move |world, _| steps(world))
     };
 
     // Three nodes that decide by majority, and have no fencing.

@@ -31,7 +31,7 @@ use crate::{
     clock::nanos,
     cluster::Cluster,
     fencing::observe,
-    locks::{Keepers, cluster, leave, name, restart, with_stop_time},
+    locks::{Keepers, leave, name, restart, with_stop_time},
     violation::{Check, Violation},
     world::World,
 };
@@ -86,19 +86,19 @@ const WITH_LONG_STOP: [(&str, &str, PlainSteps); 3] = [
 pub(super) fn all() -> Vec<Scenario> {
     let mut all = Vec::new();
     for (name, text, kind, seconds, fault) in CASES {
-        all.push(Scenario::new(name, text, cluster(3), move |world, prng| {
+        all.push(Scenario::new(name, text, Cluster::plain(3), move |world, prng| {
             take_over(world, kind, prng.next_u64(), Duration::from_secs_f64(seconds), fault)
         }));
     }
     for (name, text, steps) in SEQUENCES {
-        all.push(Scenario::new(name, text, cluster(3), move |world, _| steps(world)));
+        all.push(Scenario::new(name, text, Cluster::plain(3), move |world, _| steps(world)));
     }
     for (name, text, steps) in WITH_LONG_STOP {
-        let slow_cluster = with_stop_time(cluster(3), LOCK, LONG_STOP);
+        let slow_cluster = with_stop_time(Cluster::plain(3), LOCK, LONG_STOP);
         all.push(Scenario::new(name, text, slow_cluster, move |world, _| steps(world)));
     }
 
-    let pair = Cluster { two_node: true, wait_for_all: true, ..cluster(2) };
+    let pair = Cluster { two_node: true, wait_for_all: true, ..Cluster::plain(2) };
     all.push(Scenario::new("lock-two-nodes", "LK-05: both have quorum", pair, |world, prng| {
         split_pair(world, prng.next_u64())
     }));

@@ -29,7 +29,7 @@ use crate::{
 };
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_node::{FenceRequest, FenceStep, Session};
-use cman_types::{FeatureLevel, Prng};
+use cman_types::Prng;
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -88,8 +88,7 @@ const CASES_OF_A_PAIR: [Case; 7] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     let three = Cluster::plain(3);
-    let feature_level = FeatureLevel::MAINTENANCE;
-    let pair = Cluster { feature_level, ..witness::cluster(2, three.token, WITNESS_POLL) };
+    let pair = witness::cluster(2, three.token, WITNESS_POLL);
     let of_three = CASES.into_iter().chain(CASES_OF_THREE).map(|case| scenario("", &three, case));
     let of_pair =
         CASES.into_iter().chain(CASES_OF_A_PAIR).map(|case| scenario("witness-", &pair, case));

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    locks::cluster,
     violation::{Check, Violation},
     witness::{self, StoreAccess},
     world::World,
@@ -22,7 +21,7 @@ use crate::{
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{LockRequest, locks::LockOutcome};
 use cman_types::{
-    FeatureLevel, VoteChange,
+    VoteChange,
     lock::{LockName, LockTerms},
 };
 use core::time::Duration;
@@ -43,12 +42,16 @@ const RESTARTS_WITHIN_MARGIN: u32 = 8;
 const RESTARTS_BEYOND_MARGIN: u32 = 20;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let pair = Cluster { two_node: true, ..cluster(2) };
+    let pair = Cluster { two_node: true, ..Cluster::plain(2) };
     let poll_period = Duration::from_secs(1);
     let with_witness = witness::cluster(2, pair.token, poll_period);
-    let with_witness = Cluster { feature_level: FeatureLevel::LOCKS, ..with_witness };
     let cases: [(_, _, _, PlainSteps); 5] = [
-        ("token-declared", "LK-14: the others are declared off", cluster(3), quorum_by_declaration),
+        (
+            "token-declared",
+            "LK-14: the others are declared off",
+            Cluster::plain(3),
+            quorum_by_declaration,
+        ),
         (
             "token-taken",
             "LK-14: the loser takes the witness",
@@ -61,10 +64,13 @@ pub(super) fn all() -> Vec<Scenario> {
             pair,
             quorum_by_fencing,
         ),
-        ("token-ahead", "LK-14: restarts put the epoch ahead of the clock", cluster(3), |world| {
-            ahead_of_the_clock(world, RESTARTS_WITHIN_MARGIN)
-        }),
-        ("token-far-ahead", "LK-14: the lead exceeds the margin", cluster(3), |world| {
+        (
+            "token-ahead",
+            "LK-14: restarts put the epoch ahead of the clock",
+            Cluster::plain(3),
+            |world| ahead_of_the_clock(world, RESTARTS_WITHIN_MARGIN),
+        ),
+        ("token-far-ahead", "LK-14: the lead exceeds the margin", Cluster::plain(3), |world| {
             ahead_of_the_clock(world, RESTARTS_BEYOND_MARGIN)
         }),
     ];

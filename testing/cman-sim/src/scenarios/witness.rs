@@ -5,8 +5,8 @@
 //! *store*, whose last *record* names the nodes that have its vote. Only a node that the last
 //! record names may write the next one. A *program* on each node reads the log once per poll
 //! period, and reports the vote to its daemon. An operator can *take* the vote for a node that the
-//! record does not name. From the feature level `SOLE_VOTE` on, a node that the record names alone
-//! has a *sole vote*, which it keeps even without the store.
+//! record does not name. A node that the record names alone has a *sole vote*, which it keeps
+//! even without the store.
 //!
 //! A `StoreAccess` describes the connection of one host to the store, with its delays and faults. A
 //! node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
@@ -28,7 +28,7 @@ use crate::{
     world::World,
 };
 use cman_node::Command;
-use cman_types::{FeatureLevel, VoteChange};
+use cman_types::VoteChange;
 use cman_witness_log::Standing;
 use core::time::Duration;
 use std::rc::Rc;
@@ -153,7 +153,6 @@ fn with_a_disk() -> Vec<Scenario> {
     ];
     let on_disk = |(name, text, nodes, steps): Case| {
         let cluster = witness::cluster(nodes, TOKEN, POLL);
-        let cluster = Cluster { feature_level: FeatureLevel::DISK_WITNESS, ..cluster };
         on_store(witness::add_disk, &format!("disk-{name}"), text, cluster, steps)
     };
     cases.into_iter().map(on_disk).collect()
@@ -189,16 +188,9 @@ fn unfinished_proposal(world: &mut World) -> Check {
     one_continues(world, TAKEOVER_MAX, &[&[1]])
 }
 
-/// Scenarios at the feature level that allows sole votes (W-11).
+/// Scenarios with sole votes (W-11).
 fn with_sole_votes() -> Vec<Scenario> {
-    let pair = || Cluster { feature_level: FeatureLevel::SOLE_VOTE, ..pair() };
     vec![
-        scenario(
-            "sole-takeovers",
-            "one of two nodes fails in each way, with sole votes",
-            pair(),
-            |world| each_failure(world, StoreAccess::default()),
-        ),
         scenario(
             "sole-survivor",
             "without the store, a survivor keeps its vote over restarts, switches and visits",
@@ -225,14 +217,8 @@ fn with_sole_votes() -> Vec<Scenario> {
         scenario(
             "declared-then-split",
             "two nodes declare the others off, and lose each other: the loser takes no sole vote",
-            Cluster { feature_level: FeatureLevel::SOLE_VOTE, ..witness::cluster(5, TOKEN, POLL) },
+            witness::cluster(5, TOKEN, POLL),
             split_after_declaration,
-        ),
-        scenario(
-            "sole-taken",
-            "a survivor that reaches the store stops after a false declaration",
-            pair(),
-            was_away,
         ),
     ]
 }

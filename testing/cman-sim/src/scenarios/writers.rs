@@ -20,7 +20,7 @@ use cman_replicated::{
     locks::LockOutcome,
 };
 use cman_types::{
-    FeatureLevel, NodeSet,
+    NodeSet,
     lock::{LockKind, LockTerms},
 };
 use core::time::Duration;
@@ -56,11 +56,10 @@ const OTHER_UNIT: usize = 1;
 const SESSION: Session = Session(2_000_000);
 
 pub(super) fn all() -> Vec<Scenario> {
-    let stored = |cluster| Cluster { feature_level: FeatureLevel::STORED_FENCING, ..cluster };
-    let three = stored(Cluster::plain(3));
+    let three = Cluster::plain(3);
     // The nodes of this cluster are fenced at the storage.
-    let storage = Cluster { unfences: true, feature_level: FeatureLevel::LOCKS, ..three.clone() };
-    let pair = stored(witness::cluster(2, three.token, PERIOD));
+    let storage = Cluster { unfences: true, ..three.clone() };
+    let pair = witness::cluster(2, three.token, PERIOD);
     // This pair has a quorum device, which is an external voter, in place of the witness.
     let device = Cluster { device_configured: true, ..pair.clone() };
     let cases: [(&str, &str, &Cluster, PlainSteps); 19] = [

@@ -252,7 +252,6 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
         if let Some((request, answer)) = program.answers.pop_front() {
             voter.on_answer(local, request, answer);
         }
-        voter.set_level(host.in_force().feature_level);
         let node = &host.running.as_ref()?.node;
         voter.on_network(local, network_faults);
         advance_voter(voter, node, host.in_force(), local)?;

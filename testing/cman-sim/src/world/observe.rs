@@ -9,7 +9,7 @@
 //! differently, and the checks that assume one set of rules are skipped.
 
 use cman_node::{Event, Rejection, Status, ViewEvent};
-use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
+use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::{collections::VecDeque, rc::Rc};
 
@@ -22,7 +22,6 @@ use crate::{
     clock::nanos,
     cluster::Cluster,
     coverage::CoveragePoint,
-    disk::DiskMode,
     host::{LeasePage, StopReason},
     violation::{Check, Violation},
     witness,
@@ -166,18 +165,7 @@ impl World {
         let view = &event.view;
         self.report_ring(index, event.ring);
 
-        // The daemon writes to its state directory in which view it has last seen each node. From
-        // feature level 3 (`STORED_FENCING`) on, that write is lost if the simulated disk is
-        // faulty. Below that level, fencing relies on the write (FR-13), so the simulator lets it
-        // succeed even on a faulty disk. "Below level 3" in `docs/manual/releases.md` names that
-        // known risk.
         let host = &mut self.hosts[index];
-        if matches!(host.disk.mode(), DiskMode::Works(_))
-            || host.in_force().feature_level < FeatureLevel::STORED_FENCING
-        {
-            host.last_seen.extend(view.nodes().map(|node| (node, view.id.epoch)));
-        }
-
         let Some(running) = &mut host.running else { return Ok(()) };
         running.config_of_view = Some(running.node.config_id());
         running.device_asked_at = None;

@@ -6,8 +6,7 @@
 //! it may use, so that they keep growing across restarts. `index` is always the index of a host.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
-use cman_replicated::fencing::LastSeen;
-use cman_types::{FeatureLevel, Incarnation, MemberId, NodeId, Prng, Salt};
+use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use super::{WALL_BEGIN_MS, World, clients::Clients};
@@ -77,11 +76,6 @@ impl World {
             config_content,
             config_agreed: host.config_agreed,
             abstains,
-            last_seen: host
-                .last_seen
-                .iter()
-                .map(|(&node, &epoch)| LastSeen { node, epoch })
-                .collect(),
             machine: host.machine,
             memory: stored_state.map(|state| state.memory.clone().into()).unwrap_or_default(),
             inherited_locks: host.unit_files.iter().cloned().collect(),
@@ -154,13 +148,12 @@ impl World {
     fn note_start(&mut self, index: usize, me: MemberId, integrity: StateIntegrity) {
         self.epochs.begin(index, integrity);
 
-        // A node starts above its stored ceiling for epochs, and above its wall clock. In a cluster
-        // with locks, the epoch can jump ahead of both (LK-14). If the node has crashed before it
+        // A node starts above its stored ceiling for epochs, and above its wall clock. For the sake
+        // of locks, the epoch can jump ahead of both (LK-14). If the node has crashed before it
         // could store the new ceiling, it may therefore return with a lower epoch, and the checker
         // must not object to that.
         let host = &self.hosts[index];
-        if host.cluster.feature_level >= FeatureLevel::LOCKS
-            && host.disk.is_writing()
+        if host.disk.is_writing()
             && let Some(ceiling) = host.disk.content().and_then(|state| state.epoch_ceiling)
         {
             self.epochs.forget_above(index, ceiling);

@@ -44,8 +44,6 @@ pub(super) fn event(LockEvent { id, outcome }: LockEvent) -> Message {
 
 pub(super) const fn code_and_advice(error: LockError) -> (ErrorCode, &'static str) {
     match error {
-        // The cluster's feature level is too low for locks.
-        LockError::Level => (ErrorCode::Unsupported, "raise it with `cman config level 2`"),
         LockError::NoFencing => (ErrorCode::Refused, "set up fencing: see `cman fence --help`"),
         LockError::TooMany => (ErrorCode::Refused, "release locks that are not needed any more"),
         LockError::NumberInUse => (ErrorCode::Exists, "use each number once"),

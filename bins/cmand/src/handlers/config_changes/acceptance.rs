@@ -21,7 +21,7 @@ use crate::{
 use cman_config::Config;
 use cman_node::{Command, ConfigFile, NodeConfig};
 use cman_node_config::{Arrival, check_change, node_config};
-use cman_types::{ConfigId, FeatureLevel};
+use cman_types::ConfigId;
 
 /// Checks and stores a configuration, and tells the *node* (the state machine of the cluster
 /// protocol) whether it is accepted. `is_voter` means that a quorum may still need the votes of
@@ -73,12 +73,9 @@ async fn try_store(
 
     let lineage = Lineage::of(&parsed, lineage);
     // If the lineage bypasses the version in force here, the proposal would undo changes, so it is
-    // refused (CF-15). The proposer must then be able to fall back to this node's configuration
-    // (CF-14). At a lower feature level it cannot, so nothing is refused there.
+    // refused (CF-15). The proposer then falls back to this node's configuration (CF-14).
     let undoes_changes = lineage.overrules(context.configuration.state().lineage());
-    let proposer_can_fall_back =
-        || context.configuration.config().feature_level >= FeatureLevel::LINEAGE;
-    if undoes_changes && !adopts && proposer_can_fall_back() {
+    if undoes_changes && !adopts {
         return Err("it lacks changes that are in force here".to_owned());
     }
     if !adopts {

@@ -84,7 +84,7 @@ pub(super) async fn retire_earlier_keys(
     // stays.
     let content = {
         let state = context.configuration.state();
-        state.lineage().attached_to(state.content(), config.feature_level)
+        state.lineage().attached_to(state.content())
     };
     let Ok(sealed) = context.keys.seal_for_present_key(&content) else { return };
     let retire =

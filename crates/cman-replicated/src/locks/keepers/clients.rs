@@ -15,7 +15,7 @@ use crate::{
     output::{Outbox, Session},
 };
 use cman_types::{
-    FeatureLevel, Instant,
+    Instant,
     lock::{NOTE_BYTES_MAX, NOTE_LEAVING, REQUESTS_MAX},
 };
 
@@ -87,15 +87,7 @@ impl Locks {
     }
 
     fn check_request(&self, client: ClientRequestId, terms: &LockTerms) -> Result<(), LockError> {
-        // cman's own commands put questions to the keepers of all nodes, in the form of requests
-        // that are not candidates. These are allowed at any feature level, so that a command can
-        // ask before it raises the level to one that has locks (KP-36). Members with an older
-        // release ignore a question, which does no harm because it is never granted.
-        let is_question = terms.name.is_reserved() && !terms.is_candidate;
-
-        if self.gate.rules.level < FeatureLevel::LOCKS && !is_question {
-            Err(LockError::Level)
-        } else if self.numbers.contains_key(&client) {
+        if self.numbers.contains_key(&client) {
             Err(LockError::NumberInUse)
         } else if self.own.len() >= REQUESTS_MAX {
             Err(LockError::TooMany)

@@ -7,7 +7,7 @@
 
 use super::{Locks, Phase};
 use crate::{locks::LockOperation, message::Message, output::Outbox};
-use cman_types::{FeatureLevel, NodeId, NodeSet, lock::REQUESTS_MAX, lock_message::LockMessage};
+use cman_types::{NodeId, NodeSet, lock::REQUESTS_MAX, lock_message::LockMessage};
 
 pub use cman_types::lock_message::DepartureNotice;
 
@@ -60,10 +60,7 @@ impl Locks {
     }
 
     fn give_notice(&mut self, notice: DepartureNotice, out: &mut Outbox) {
-        // At a lower feature level, some members may run a release that has no locks.
-        let may_request =
-            self.gate.rules.level >= FeatureLevel::LOCKS && self.own.len() < REQUESTS_MAX;
-        if may_request
+        if self.own.len() < REQUESTS_MAX
             && self.own_notice(notice.name()).is_none()
             && let Ok(terms) = LockMessage::Departure(notice).encode()
         {

@@ -15,7 +15,6 @@ use crate::{
     locks::{Entry, LockKind, LockName},
     output::Outbox,
 };
-use cman_types::FeatureLevel;
 
 const NOTE_NO_STORAGE: &str = "the node is fenced from its storage";
 
@@ -74,7 +73,6 @@ impl Locks {
     /// Whether a holder's grant has to wait until the other members have stored the holder.
     pub(super) fn is_unstored(&self, Entry { terms, token, .. }: &Entry) -> bool {
         terms.kind == LockKind::FencedUnit
-            && self.gate.rules.level >= FeatureLevel::STORED_FENCING
             && self.units.stored.get(&terms.name).copied() != token.map(Token)
     }
 

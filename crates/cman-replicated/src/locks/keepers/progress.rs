@@ -13,7 +13,7 @@ use crate::{
     locks::{Entry, Grant, Hindrance, LockOperation, LockOutcome, LockTerms, gate::Gate},
     output::Outbox,
 };
-use cman_types::{FeatureLevel, Instant, NodeId};
+use cman_types::{Instant, NodeId};
 use core::time::Duration;
 
 /// How long a request that could take a free lock leaves it to the request that is first in line
@@ -70,9 +70,8 @@ impl Locks {
         // other node may have quorum too, until it is known to be off. `token_floor` has to know,
         // because it keeps new fencing tokens above all that another partition has granted (LK-14).
         let Gate { rules, fencing, .. } = &self.gate;
-        let can_grant = is_quorate && rules.level >= FeatureLevel::LOCKS;
         let peer_may_grant = rules.pair.is_some() && !fencing.unfenced.is_empty();
-        self.token_floor.set_exclusive(now, can_grant && !peer_may_grant, &rules.working);
+        self.token_floor.set_exclusive(now, is_quorate && !peer_may_grant, &rules.working);
     }
 
     /// Ends the current tenure, if any, so that this node loses all its locks for good (LK-03).

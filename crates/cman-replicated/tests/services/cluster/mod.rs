@@ -240,12 +240,7 @@ impl Cluster {
         let departed = self.departed.clone();
         for id in ids {
             let transitional = transitional_of(id);
-            let info = ViewInfo {
-                view: &view,
-                transitional: &transitional,
-                departed: &departed,
-                level: cman_types::FeatureLevel::BASE,
-            };
+            let info = ViewInfo { view: &view, transitional: &transitional, departed: &departed };
             let node = self.node(*id);
             node.stream = Some(stream);
             node.delivered = 0;

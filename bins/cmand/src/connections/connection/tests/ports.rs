@@ -36,10 +36,9 @@ impl Alone {
         let id = ViewId { epoch: Epoch(1), coordinator: me };
         let address = (Ipv4Addr::LOCALHOST, 5405).into();
         let view = View { id, members: vec![Member { id: me, address }] };
-        let level = cman_types::FeatureLevel::BASE;
         services.on_view(
             Instant::ZERO,
-            &ViewInfo { view: &view, transitional: &[me.node], departed: &[], level },
+            &ViewInfo { view: &view, transitional: &[me.node], departed: &[] },
         );
         Self { me, services, switches, outputs: Vec::new() }
     }
