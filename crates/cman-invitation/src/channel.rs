@@ -9,7 +9,7 @@
 //!
 //! On the stream, each message is preceded by its length, as two bytes in big-endian order.
 
-use crate::{line::Invitation, primitives::Primitives};
+use crate::line::Invitation;
 use snow::{Builder, HandshakeState, TransportState};
 use std::{
     fmt,
@@ -137,8 +137,7 @@ fn handshake(
 ) -> io::Result<HandshakeState> {
     let line = Zeroizing::new(invitation.to_line());
     let protocol = PROTOCOL.parse().map_err(refused)?;
-    let builder = Builder::with_resolver(protocol, Box::new(Primitives));
-    let builder = builder.prologue(line.as_bytes()).map_err(refused)?;
+    let builder = Builder::new(protocol).prologue(line.as_bytes()).map_err(refused)?;
     build(builder.psk(0, &invitation.secret.0).map_err(refused)?).map_err(refused)
 }
 
@@ -172,4 +171,63 @@ fn read_message(stream: &mut impl Read, bytes_max: usize) -> io::Result<Vec<u8>>
     let mut message = vec![0; length];
     stream.read_exact(&mut message)?;
     Ok(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn from_hex(text: &str) -> Vec<u8> {
+        let digits = |at| text.get(at..at + 2).unwrap();
+        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(digits(at), 16).unwrap()).collect()
+    }
+
+    /// One side of a handshake, whose ephemeral key consists of the byte `ephemeral`.
+    fn side(
+        ephemeral: u8,
+        build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
+    ) -> HandshakeState {
+        let builder = Builder::new(PROTOCOL.parse().unwrap());
+        let builder = builder.prologue(b"prologue").unwrap().psk(0, &[3; 32]).unwrap();
+        build(builder.fixed_ephemeral_key_for_testing_only(&[ephemeral; 32])).unwrap()
+    }
+
+    /// The expected messages come from an independent implementation, in another language and with
+    /// another library.
+    #[test]
+    fn messages_are_those_of_the_specification() {
+        let mut initiator = side(1, |builder| builder.build_initiator());
+        let mut responder = side(2, |builder| builder.build_responder());
+        let mut sent = [0; 100];
+        let mut received = [0; 100];
+
+        let length = initiator.write_message(&[], &mut sent).unwrap();
+        let request = "a4e09292b651c278b9772c569f5fa9bb13d906b46ab68c9df9dc2b4409f8a209\
+                       4bb47490fba6a2ec8727bfd6f875dbeb";
+        assert_eq!(sent[..length], from_hex(request));
+        responder.read_message(&sent[..length], &mut received).unwrap();
+
+        let length = responder.write_message(&[], &mut sent).unwrap();
+        let response = "ce8d3ad1ccb633ec7b70c17814a5c76ecd029685050d344745ba05870e587d59\
+                        0cc0b302eb066b05b3932ab28ebabeeb";
+        assert_eq!(sent[..length], from_hex(response));
+        initiator.read_message(&sent[..length], &mut received).unwrap();
+
+        // The handshake is complete, and each side sends one encrypted message.
+        let mut initiator = initiator.into_transport_mode().unwrap();
+        let mut responder = responder.into_transport_mode().unwrap();
+        let length = initiator.write_message(b"from the initiator", &mut sent).unwrap();
+        let sealed = "8c400661018ecc5796d772880a447997980bceee361647ed6ab7c3932ca0b82bf315";
+        assert_eq!(sent[..length], from_hex(sealed));
+        let length = responder.read_message(&sent[..length], &mut received).unwrap();
+        assert_eq!(&received[..length], b"from the initiator");
+
+        let length = responder.write_message(b"from the responder", &mut sent).unwrap();
+        let sealed = "ddbc968ccf4e9054c6977d0ce3770f8bea81f3eae41367467051a91490aab561e222";
+        assert_eq!(sent[..length], from_hex(sealed));
+
+        // A message with a flipped bit is refused.
+        sent[3] ^= 1;
+        assert!(initiator.read_message(&sent[..length], &mut received).is_err());
+    }
 }

@@ -8,12 +8,10 @@
 //! |---|---|
 //! | `line` | the line that the operator copies to the new machine |
 //! | [`channel`] | the encrypted connection, over any stream |
-//! | `primitives` | cryptography for the Noise protocol |
 #![forbid(unsafe_code)]
 
 pub mod channel;
 pub mod line;
-mod primitives;
 
 pub use channel::{Channel, Connection};
 pub use line::{Invitation, Secret};

@@ -1,11 +1,13 @@
 //! Lists the network interfaces of this machine and their addresses.
 
 use cman_types::address::is_for_one_machine;
+use nix::{
+    ifaddrs::{InterfaceAddress, getifaddrs},
+    net::if_::{InterfaceFlags, if_nametoindex},
+};
 use std::{
-    ffi::CStr,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6},
-    ptr,
 };
 
 /// One address of one interface of this machine or network namespace.
@@ -73,24 +75,7 @@ const fn is_limited_to_one_link(address: &Ipv6Addr) -> bool {
 /// # Errors
 /// Fails when the system refuses.
 pub fn interfaces() -> io::Result<Vec<Interface>> {
-    let mut head: *mut libc::ifaddrs = ptr::null_mut();
-    // SAFETY: needed because no safe wrapper exists. The call writes one pointer to a list, which
-    // `List` frees.
-    let result = unsafe { libc::getifaddrs(&raw mut head) };
-    if result != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let list = List(head);
-
-    let mut found = Vec::new();
-    let mut next = list.0;
-    while !next.is_null() {
-        // SAFETY: not null, and an element of the list that `list` keeps alive.
-        let entry = unsafe { &*next };
-        found.extend(read_entry(entry));
-        next = entry.ifa_next;
-    }
-    Ok(found)
+    Ok(getifaddrs()?.filter_map(read_entry).collect())
 }
 
 /// Returns the interface that has `address`, or `None`.
@@ -101,55 +86,22 @@ pub fn interface_of(address: IpAddr) -> io::Result<Option<Interface>> {
     Ok(interfaces()?.iter().find_map(|interface| interface.with(address)))
 }
 
-/// Owns the list that getifaddrs(3) allocated.
-struct List(*mut libc::ifaddrs);
-
-impl Drop for List {
-    fn drop(&mut self) {
-        // SAFETY: allocated by getifaddrs, and freed only here.
-        unsafe { libc::freeifaddrs(self.0) };
-    }
-}
-
 /// Converts an entry of the list. Returns `None` unless it has an IPv4 or IPv6 address.
-fn read_entry(entry: &libc::ifaddrs) -> Option<Interface> {
-    let address = read_address(entry.ifa_addr)?;
-    // SAFETY: the kernel's list names every entry with a string that ends in zero.
-    let name = unsafe { CStr::from_ptr(entry.ifa_name) };
-    // SAFETY: as above; the call only reads the name.
-    let index = unsafe { libc::if_nametoindex(entry.ifa_name) };
-    let has = |flag: libc::c_int| u32::try_from(flag).is_ok_and(|f| entry.ifa_flags & f != 0);
+fn read_entry(entry: InterfaceAddress) -> Option<Interface> {
+    let socket_address = entry.address?;
+    let address = match socket_address.as_sockaddr_in() {
+        Some(v4) => IpAddr::V4(v4.ip()),
+        None => IpAddr::V6(socket_address.as_sockaddr_in6()?.ip()),
+    };
     Some(Interface {
-        name: name.to_string_lossy().into_owned(),
-        index,
+        // An interface that has disappeared since it was listed counts as absent.
+        index: if_nametoindex(entry.interface_name.as_str()).unwrap_or(0),
+        name: entry.interface_name,
         address,
-        multicast: has(libc::IFF_MULTICAST),
-        up: has(libc::IFF_UP),
-        running: has(libc::IFF_RUNNING),
+        multicast: entry.flags.contains(InterfaceFlags::IFF_MULTICAST),
+        up: entry.flags.contains(InterfaceFlags::IFF_UP),
+        running: entry.flags.contains(InterfaceFlags::IFF_RUNNING),
     })
-}
-
-fn read_address(address: *const libc::sockaddr) -> Option<IpAddr> {
-    if address.is_null() {
-        return None;
-    }
-    // SAFETY: not null, and every socket address begins with its family.
-    let family = unsafe { (*address).sa_family };
-    match libc::c_int::from(family) {
-        libc::AF_INET => {
-            // SAFETY: the family is that of an IPv4 socket address. The read is unaligned, because
-            // the alignment is not guaranteed.
-            let v4 = unsafe { ptr::read_unaligned(address.cast::<libc::sockaddr_in>()) };
-            Some(Ipv4Addr::from(u32::from_be(v4.sin_addr.s_addr)).into())
-        }
-        libc::AF_INET6 => {
-            // SAFETY: the family is that of an IPv6 socket address. The read is unaligned, because
-            // the alignment is not guaranteed.
-            let v6 = unsafe { ptr::read_unaligned(address.cast::<libc::sockaddr_in6>()) };
-            Some(Ipv6Addr::from(v6.sin6_addr.s6_addr).into())
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

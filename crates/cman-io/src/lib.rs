@@ -5,11 +5,11 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`udp`] | the UDP sockets of a node, for unicast and multicast |
-//! | [`interface`] | network interfaces and their addresses |
+//! | `udp` | the UDP sockets of a node, for unicast and multicast |
+//! | `interface` | network interfaces and their addresses |
 //! | [`ethernet`] | sends raw Ethernet frames, for ARP |
 //! | `netlink` | requests to the kernel about addresses, routes and sockets |
-//! | [`resolve`] | resolves node names to addresses |
+//! | `resolve` | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
 //! | [`timer`] | a deadline for such a thread |
@@ -38,7 +38,7 @@
 //! | [`freeze`] | detects and thaws a frozen file system |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`replacement`] | the files that show whether another node has taken work over |
-//! | [`accounts`] | the ids of users and groups |
+//! | `accounts` | the ids of users and groups |
 //! | [`privileges`] | whether the process has more rights than its user |
 #![warn(missing_docs)]
 #![deny(
@@ -47,6 +47,7 @@
     clippy::undocumented_unsafe_blocks
 )]
 
+#[cfg(feature = "network")]
 pub mod accounts;
 pub mod clock;
 pub mod control_group;
@@ -56,6 +57,7 @@ pub mod disk_thread;
 pub mod ethernet;
 pub mod freeze;
 pub mod inherited_fds;
+#[cfg(feature = "network")]
 pub mod interface;
 pub mod kill_timer;
 pub mod lease_page;
@@ -73,6 +75,7 @@ pub mod process_tree;
 pub mod regular_file;
 pub mod replace_file;
 pub mod replacement;
+#[cfg(feature = "network")]
 pub mod resolve;
 pub mod sched;
 pub mod shared_queue;
@@ -82,6 +85,7 @@ pub mod state_file;
 pub mod terminal;
 pub mod timer;
 pub mod trusted_path;
+#[cfg(feature = "network")]
 pub mod udp;
 pub mod waker;
 pub mod watchdog;

@@ -49,7 +49,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "cman-replicated",
         &["cman-types", "cman-ipc", "cman-quorum", "cman-wire", "bytes", "thiserror"],
     ),
-    ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "thiserror"]),
+    ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "strsim", "thiserror"]),
     ("cman-failover-plan", &["cman-types", "cman-config", "cman-quorum", "cman-replicated"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
@@ -90,7 +90,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "cman-invitation",
         &[
-            "aws-lc-rs",
             "crc32fast",
             "data-encoding",
             "getrandom",
