@@ -86,10 +86,10 @@ mod tests {
             ports: Default::default(),
             announcement: Bytes::new(),
             locks: Vec::new(),
-            view_history: None,
+            quorate_in: Default::default(),
             issued_tokens: Default::default(),
             aged_grants: BTreeMap::new(),
-            memory: None,
+            memory: Default::default(),
         }
     }
 

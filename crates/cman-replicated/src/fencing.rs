@@ -94,7 +94,6 @@
 //! | `persistence` | writes the memory, and waits for the disks of the others |
 //! | `trust` | decides whether the stored records are up to date |
 //! | `blockade` | notices that the others wait for the disk of this node |
-//! | `view_history` | finds returns of nodes that no running daemon has seen |
 //! | `guard_waits` | waits for guards again after an interruption of quorum |
 //! | `clients` | requests of this node's clients, and their timeouts |
 //! | `queries` | answers for the daemon and the locks |
@@ -116,7 +115,6 @@ mod record;
 mod state_machine;
 pub mod storage_checks;
 mod trust;
-mod view_history;
 mod writers;
 
 use bytes::Bytes;
@@ -136,7 +134,6 @@ pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
 pub use trust::Votes;
-pub(crate) use view_history::ViewHistory;
 pub(crate) use writers::{Holdings, Token};
 
 /// A claim ends if its client does not repeat it within this time. So does a

@@ -19,7 +19,7 @@ use crate::{
     ports::PortSet,
 };
 use bytes::Bytes;
-use cman_types::{BarrierName, GroupName, NodeId, ViewId};
+use cman_types::{BarrierName, Epoch, GroupName, NodeId, ViewId};
 use cman_wire::{
     Field, Reader, WireError, choice,
     field::{Item, Name, Rest, Varint},
@@ -148,10 +148,10 @@ pub(crate) struct Snapshots {
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
-    /// In which views the sender has last had quorum, and seen each node.
-    pub(crate) view_history: Option<fencing::ViewHistory>,
+    /// The last synced view in which the sender's daemon had quorum; 0 if there is none.
+    pub(crate) quorate_in: Epoch,
     /// What the sender stores on its disk about fencing.
-    pub(crate) memory: Option<fencing::Memory>,
+    pub(crate) memory: fencing::Memory,
     /// The latest fencing tokens of the sender's locks.
     pub(crate) issued_tokens: locks::IssuedTokens,
     /// How long ago the sender took locks over from absent nodes.
@@ -167,14 +167,14 @@ mod tag {
     pub(super) const FENCING: u8 = 4;
     pub(super) const ANNOUNCEMENT: u8 = 6;
     pub(super) const LOCKS: u8 = 7;
-    pub(super) const VIEW_HISTORY: u8 = 8;
+    pub(super) const QUORATE_IN: u8 = 8;
     pub(super) const MEMORY: u8 = 9;
     pub(super) const ISSUED_TOKENS: u8 = 10;
     pub(super) const AGED_GRANTS: u8 = 11;
 }
 
 /// The encoding is the view, followed by the tagged parts. A reader skips the tags that it does not
-/// know, and takes a missing part as empty, so different releases understand each other (G-27).
+/// know, and takes a missing part as empty (G-27).
 impl<'a> Field<'a> for Snapshots {
     const SIZE_MIN: usize = ViewId::SIZE_MIN;
 
@@ -187,7 +187,7 @@ impl<'a> Field<'a> for Snapshots {
             ports,
             announcement,
             locks,
-            view_history,
+            quorate_in,
             memory,
             issued_tokens,
             aged_grants,
@@ -200,17 +200,12 @@ impl<'a> Field<'a> for Snapshots {
         write_tagged(tag::FENCING, fencing, out);
         write_tagged(tag::ANNOUNCEMENT, &Rest(announcement), out);
 
-        // The later parts are left out when they are empty. So a cluster that does not use them
-        // sends the same bytes as release 0.2.0.
+        // Parts that are often empty are then left out.
         if !locks.is_empty() {
             write_tagged(tag::LOCKS, locks, out);
         }
-        if let Some(view_history) = view_history {
-            write_tagged(tag::VIEW_HISTORY, view_history, out);
-        }
-        if let Some(memory) = memory {
-            write_tagged(tag::MEMORY, memory, out);
-        }
+        write_tagged(tag::QUORATE_IN, quorate_in, out);
+        write_tagged(tag::MEMORY, memory, out);
         if !issued_tokens.is_empty() {
             write_tagged(tag::ISSUED_TOKENS, issued_tokens, out);
         }
@@ -236,8 +231,8 @@ impl<'a> Field<'a> for Snapshots {
             fencing: parts.get(tag::FENCING)?.unwrap_or_default(),
             announcement: Bytes::copy_from_slice(announcement),
             locks: parts.get(tag::LOCKS)?.unwrap_or_default(),
-            view_history: parts.get(tag::VIEW_HISTORY)?,
-            memory: parts.get(tag::MEMORY)?,
+            quorate_in: parts.get(tag::QUORATE_IN)?.unwrap_or_default(),
+            memory: parts.get(tag::MEMORY)?.unwrap_or_default(),
             issued_tokens: parts.get(tag::ISSUED_TOKENS)?.unwrap_or_default(),
             aged_grants: parts.get(tag::AGED_GRANTS)?.unwrap_or_default(),
         })

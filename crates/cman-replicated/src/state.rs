@@ -255,8 +255,8 @@ impl ReplicatedState {
             ports: self.ports.snapshot(),
             announcement: self.announcements.own.clone(),
             locks: self.locks.snapshot(),
-            view_history: Some(self.view_history_for_sync()),
-            memory: Some(self.memory()),
+            quorate_in: self.quorate_in,
+            memory: self.memory(),
             issued_tokens: self.locks.issued_tokens.clone(),
             aged_grants: self.locks.takeovers.snapshot(now),
         }

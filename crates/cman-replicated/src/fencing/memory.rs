@@ -22,7 +22,7 @@ use super::{
     trust::Trust,
     writers::Writers,
 };
-use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
+use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::{
     field::{Item, read_all},
     record,
@@ -264,6 +264,25 @@ impl SharedState {
             // guard withdraw or change its promise. Relying on no promise is always safe.
             if absence.guard != record.guard {
                 absence.guard = None;
+            }
+        }
+    }
+
+    /// Makes those *unknown* nodes *lost* that only the disks have seen as members (FR-13).
+    ///
+    /// A cluster decides only once, when it *settles* after its start, whether to fence the nodes
+    /// that no running daemon has seen. The live state covers all views up to `last_quorum`, the
+    /// last one in which any member had quorum. If a record is newer, the cluster has spared that
+    /// node without knowing that it was running.
+    pub(super) fn suspect_unseen_returns(&mut self, last_quorum: Epoch) {
+        if !self.live.is_settled {
+            return;
+        }
+
+        // A period is named by the epoch of a view, so the two can be compared.
+        for (&node, record) in &self.stored.nodes {
+            if Epoch(record.period) > last_quorum {
+                self.live.absent.entry(node).or_insert_with(|| Absence::lost(record.period));
             }
         }
     }

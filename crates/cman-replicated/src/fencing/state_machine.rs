@@ -18,7 +18,7 @@
 
 use super::{
     Absence, AbsentState, FORMER_MACHINE, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
-    Presence, memory::StoredRecords, view_history, writers::Writers,
+    Presence, memory::StoredRecords, writers::Writers,
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
@@ -363,19 +363,16 @@ impl SharedState {
     /// Rebuilds the state from the snapshots alone, so that all members get the same (FR-05).
     pub(super) fn on_synced(&mut self, all: AllSnapshots) {
         self.live = Snapshot::default();
-        let seen_later = view_history::seen_after_last_quorum(&all);
+        let last_quorum = all.values().map(|snapshots| snapshots.quorate_in).max();
 
         let mut memories = Vec::new();
         for (member, snapshots) in all {
             self.merge_snapshot(member, snapshots.fencing);
-            if let Some(memory) = snapshots.memory {
-                memories.push((member, memory));
-            }
+            memories.push((member, snapshots.memory));
         }
 
-        // The disks of the members may show that a node was back, unseen by any running daemon.
-        self.suspect_unseen_returns(seen_later);
         self.merge_memories(memories);
+        self.suspect_unseen_returns(last_quorum.unwrap_or_default());
         self.normalize();
     }
 

@@ -190,8 +190,7 @@ impl Takeovers {
     /// Whether another member has had quorum in a later view than this node. If both sides of a
     /// split have had quorum, this is true only for one of them.
     pub(crate) fn has_missed_quorum(&self, all: &AllSnapshots) -> bool {
-        let mut histories = all.values().filter_map(|snapshots| snapshots.view_history.as_ref());
-        histories.any(|history| history.quorate_in > self.contact.epoch)
+        all.values().any(|snapshots| snapshots.quorate_in > self.contact.epoch)
     }
 
     /// The grants that the other members have made in views after this node's last contact.

@@ -50,10 +50,10 @@ fn sample_snapshots() -> Snapshots {
         ports: PortSet::default(),
         announcement: "value".into(),
         locks: Vec::new(),
-        view_history: None,
+        quorate_in: Default::default(),
         issued_tokens: Default::default(),
         aged_grants: BTreeMap::new(),
-        memory: None,
+        memory: Default::default(),
     }
 }
 
@@ -137,21 +137,23 @@ fn an_announcement_is_encoded_as_specified() {
     assert_encoding(Message::Announcement(Rest(b"disk")), b"\x06disk");
 }
 
-/// A later release may add snapshots for services that this one does not know (G-27).
+/// A part with an unknown tag does not make the others unreadable (G-27).
 #[test]
 fn snapshots_of_unknown_services_are_skipped() {
     let message = Message::Snapshots(Box::new(sample_snapshots()));
     let known = message.to_bytes();
 
-    // Each snapshot is a tag, a length and a value. The announcement, with the tag 6, comes last.
-    // Add an unknown snapshot on either side of it.
-    let (before, announcement) = known.split_at(known.len() - b"\x06\0\0\0\x05value".len());
-    let bytes = [before, b"\x05\0\0\0\x02ab", announcement, b"\x7f\0\0\0\x05later"].concat();
+    // Each snapshot is a tag, a length and a value, in the order of the tags. Add an unknown one
+    // before the announcement, which has the tag 6, and another at the end.
+    let announcement = b"\x06\0\0\0\x05value";
+    let at = known.windows(announcement.len()).position(|bytes| bytes == announcement).unwrap();
+    let (before, rest) = known.split_at(at);
+    let bytes = [before, b"\x05\0\0\0\x02ab", rest, b"\x7f\0\0\0\x05later"].concat();
 
     assert_eq!(read_all(&bytes), Ok(message));
 }
 
-/// An earlier release sends no snapshot for a service that it does not have (G-27).
+/// A sender may leave out a part that is empty (G-27).
 #[test]
 fn a_missing_snapshot_is_empty() {
     // The first byte announces snapshots, but the message ends after the view.

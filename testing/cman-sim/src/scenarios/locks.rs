@@ -306,7 +306,7 @@ fn needless_wait(world: &mut World) -> Check {
 
 /// A node that has left cleanly needs no fencing. Here `stale` sees the holder leave, but misses
 /// its return. `forgetful` sees the return, but restarts. When the holder is lost, these two must
-/// not believe that it has merely left (FR-13).
+/// not believe that it has merely left (FR-17).
 fn outdated_departure(world: &mut World) -> Check {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[FencedUnit], SEED);

@@ -62,7 +62,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let pair = witness::cluster(2, three.token, PERIOD);
     // This pair has a quorum device, which is an external voter, in place of the witness.
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainSteps); 19] = [
+    let cases: [(&str, &str, &Cluster, PlainSteps); 20] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
@@ -75,6 +75,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ("returned", "only one disk knows that a node has returned", &three, returned),
         ("lost-memory", "the disk that knew of a return was full", &three, lost_memory),
         ("stale-member", "a running member has missed that return", &three, stale_member),
+        ("never-seen", "a running member has missed a first join", &three, never_seen),
         (
             "replaced-unseen",
             "a new machine meets only a node that knows no work",
@@ -605,6 +606,32 @@ fn stale_member(world: &mut World) -> Check {
     wait_for_quorum(world, &[stale, forgetful])?;
     request_lock(world, stale, UNIT, LockKind::FencedUnit);
     expect_no_start(world, stale, LONG)
+}
+
+/// The cluster settles without `late`, and `stale` is cut off. `late` then joins, and is lost. Only
+/// `restarted` sees that, and reboots. `late` held no lock, but may run programs that write without
+/// one, so it must be fenced although `stale` has decided to spare it (FR-13).
+fn never_seen(world: &mut World) -> Check {
+    let stale = 0;
+    let restarted = 1;
+    let late = 2;
+
+    world.start(stale);
+    world.start(restarted);
+    wait_for_quorum(world, &[stale, restarted])?;
+    report(world, stale, stale, FenceStep::Settle { unknown: NodeSet::new() })?;
+    expect_record(world, stale, late, |record| record.standing == Standing::Unknown)?;
+
+    split(world, &[stale]);
+    world.start(late);
+    wait_for_quorum(world, &[restarted, late])?;
+
+    world.crash(restarted);
+    world.heal();
+    split(world, &[late]);
+    world.start(restarted);
+    wait_for_quorum(world, &[stale, restarted])?;
+    expect_record(world, stale, late, |record| record.standing == Standing::Lost)
 }
 
 /// The holder is replaced by a new machine, which meets only `unaware` and then leaves cleanly.

@@ -6,7 +6,7 @@
 
 use super::*;
 use crate::fencing::writers::{HeldLocks, Token};
-use cman_types::{Epoch, Incarnation, Salt, lock::LockName};
+use cman_types::{Incarnation, Salt, lock::LockName};
 
 const WRITTEN_BY_0_4_0: &str =
     include_str!("../../../../../testing/releases/0.4.0/fencing-content.txt");
@@ -48,7 +48,7 @@ fn read_sample(sample: &str) -> Memory {
     let digits = sample.lines().last().unwrap();
     let byte_at = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
     let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte_at).collect();
-    cman_wire::field::read_all(&bytes).unwrap()
+    read_all(&bytes).unwrap()
 }
 
 #[test]
