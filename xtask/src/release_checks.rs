@@ -64,7 +64,6 @@ impl Part {
                 "cargo xtask dist-check api",
                 "cargo xtask machines upgrade",
                 "cargo xtask machines compatibility",
-                "cargo test --workspace --test small earlier_manuals:: -- --ignored",
             ],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: postgresql:: \

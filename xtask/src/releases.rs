@@ -212,6 +212,7 @@ mod tests {
         ("outages", "bins/cmand/src/events/outages.rs", "head: \"cman-outages-\", version: "),
         ("overlaps", "bins/cmand/src/events/overlaps.rs", "head: \"cman-overlaps-\", version: "),
         ("memory", "crates/cman-io/src/memory_file.rs", "b\"cman-memory-"),
+        ("feature_level", "crates/cman-config/src/feature_level.rs", "const LEVEL_MAX: u16 = "),
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),
         ("witness_disk", "crates/cman-witness-log/src/disk/layout.rs", "b\"cman-witness-disk-"),
@@ -231,8 +232,6 @@ mod tests {
             let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
             (format.to_owned(), digits.parse().unwrap())
         });
-        let level = cman_types::FeatureLevel::HIGHEST.0.into();
-        let written = written.chain([("feature_level".to_owned(), level)]);
 
         // Before you raise a version in `releases.toml`, make sure that the program can still read
         // the earlier ones.

@@ -121,6 +121,16 @@ pub(crate) enum StartError {
         .mark.display()
     )]
     StillBlocking { problem: String, mark: PathBuf },
+    /// The configuration on which the cluster has agreed is intact, but has an invalid setting.
+    #[error(
+        "the configuration that this node has stored for its cluster has an invalid \
+         setting:\n{}\nA setting takes effect even if the file has a low `feature_level`. Nothing \
+         was changed. Correct or remove the setting in {}, in the same way on every node, and \
+         start cman again",
+        .problems.to_string().trim_end(),
+        .path.display()
+    )]
+    AgreedInvalid { path: PathBuf, problems: cman_config::Diagnostics },
     #[error("the start was cancelled: the process that waited for it has ended")]
     GivenUp,
     #[error("cannot get random numbers: {0}")]
@@ -135,6 +145,7 @@ impl StartError {
     /// not restart it.
     pub(crate) const fn must_not_join(&self) -> bool {
         matches!(self, Self::Dirty { .. } | Self::DirtyDamaged { .. } | Self::CorosyncFile { .. })
+            || matches!(self, Self::AgreedInvalid { .. })
             || matches!(self, Self::ConfigFile(ConfigFileError::LevelUnknown { .. }))
     }
 }

@@ -2,7 +2,6 @@
  * Works on one node at a time. Start it on several nodes.
  *
  *   cc leader.c -lcman -o leader
- *   cman config level 2
  *   leader report
  */
 #include <inttypes.h>

@@ -384,7 +384,7 @@ int cman_set_dirty(cman_handle_t handle);
 /* Selects the parts of the daemon that log details. */
 int cman_set_debuglog(cman_handle_t handle, int subsystems);
 
-/* ---- Locks: since release 0.3.0, at feature level 2 ---- */
+/* ---- Locks ---- */
 
 /* A name that one program of the cluster holds at a time. It has a connection
    of its own, and needs no handle. The value is no address. */
@@ -401,8 +401,8 @@ typedef struct cman_lock *cman_lock_t;
 
 /* Waits until this process holds the lock. ETIMEDOUT: not within timeout_ms.
    With CMAN_LOCK_NO_WAIT, EBUSY: it has a holder; EAGAIN: the node has no
-   quorum, waits for fencing, or leaves. EOPNOTSUPP: the feature level is below
-   2. ENOLCK: the daemon refuses. Also the errors of cman_init(). */
+   quorum, waits for fencing, or leaves. ENOLCK: the daemon refuses. Also
+   the errors of cman_init(). */
 int cman_lock_acquire(const char *name, int timeout_ms, cman_lock_t *lock);
 
 /* A number that is greater than that of each earlier holder, and below 2^53.

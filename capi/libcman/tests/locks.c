@@ -1,4 +1,4 @@
-/* Locks on one node. With an argument, the feature level is too low. */
+/* Locks on one node. */
 #include "check.h"
 #include <pthread.h>
 #include <sys/wait.h>
@@ -102,15 +102,10 @@ static void waiting_threads_are_cancelled(void)
     SUCCEEDS(cman_lock_release(lock));
 }
 
-int main(int argc, char **argv)
+int main(void)
 {
     cman_lock_t lock;
 
-    (void)argv;
-    if (argc > 1) {
-        FAILS(EOPNOTSUPP, cman_lock_acquire("job", CMAN_LOCK_FOREVER, &lock));
-        return 0;
-    }
     one_holder_at_a_time();
     bad_arguments();
     a_child_only_closes_its_copy();

@@ -3,15 +3,10 @@
 //! An OCF agent is a script that starts, stops and monitors a resource. It can be one of the
 //! *steps* of a service, which are the parts that the service starts in order. Its metadata list
 //! the parameters that it understands. The parameters here are for cman itself or for the agents'
-//! shell library, and are stored together with the agent's own parameters. An earlier release that
-//! does not know one of them refuses to run the step, which is safer than ignoring an instance name
-//! or a secret.
+//! shell library, and are stored together with the agent's own parameters.
 
 use crate::steps::Agent;
-use cman_types::{
-    FeatureLevel,
-    secret::{HIDDEN, is_secret},
-};
+use cman_types::secret::{HIDDEN, is_secret};
 
 /// The instance name of the step, which the agent gets as `OCF_RESOURCE_INSTANCE`.
 pub const NAME: &str = "cman_name";
@@ -34,21 +29,26 @@ pub const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
 const TRACING: [&str; 2] = ["trace_ra", "trace_dir"];
 
 /// File system types without a block device of their own. `none` is for bind mounts.
-const WITHOUT_DISK: [&str; 7] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "none", "tmpfs"];
-/// More types without a block device. Release 0.4.0 refuses them, so they need feature level 4.
-const LATER_WITHOUT_DISK: [&str; 14] = [
+const WITHOUT_DISK: [&str; 21] = [
     "9p",
     "aznfs",
     "beegfs",
+    "ceph",
+    "cifs",
     "cvfs",
     "efs",
+    "glusterfs",
     "gpfs",
     "lustre",
+    "nfs",
+    "nfs4",
+    "none",
     "overlay",
     "overlayfs",
     "rozofs",
     "smb3",
     "smbfs",
+    "tmpfs",
     "virtiofs",
     "zfs",
 ];
@@ -63,13 +63,8 @@ pub fn is_for_cman(parameter: &str) -> bool {
 /// Whether every agent accepts a parameter.
 #[must_use]
 pub fn is_universal(parameter: &str) -> bool {
-    is_for_cman(parameter) || parameter == CHECK_LEVEL || is_extension(parameter)
-}
-
-/// Whether a parameter needs [`FeatureLevel::AGENT_EXTENSIONS`]. The *feature level* of a
-/// configuration says which features all nodes support.
-pub(crate) fn is_extension(parameter: &str) -> bool {
-    [NAME, SECRET].contains(&parameter)
+    is_for_cman(parameter)
+        || parameter == CHECK_LEVEL
         || TRACING.contains(&parameter)
         || parameter.strip_prefix(ENVIRONMENT_PREFIX).is_some_and(|variable| !variable.is_empty())
 }
@@ -129,15 +124,6 @@ impl Agent {
             && (looks_secret || self.marked_secrets().any(|name| name == parameter))
     }
 
-    /// The lowest feature level at which all nodes can run this step.
-    #[must_use]
-    pub fn level(&self) -> FeatureLevel {
-        if self.parameters.iter().any(|(name, _)| is_extension(name)) {
-            return FeatureLevel::AGENT_EXTENSIONS;
-        }
-        self.level_without_disk().unwrap_or(FeatureLevel::SERVICE_STEPS)
-    }
-
     /// For an agent that mounts a disk or adds an address, returns the name of the element and
     /// option to use instead.
     ///
@@ -147,33 +133,28 @@ impl Agent {
     #[must_use]
     pub fn built_in_alternative(&self) -> Option<&'static str> {
         match self.name.as_str() {
-            "Filesystem" if self.level_without_disk().is_none() => Some("mount"),
+            "Filesystem" if !self.mounts_no_disk() => Some("mount"),
             "IPaddr" | "IPaddr2" | "IPv6addr" => Some("address"),
             _ => None,
         }
     }
 
-    /// Returns the feature level from which this `Filesystem` agent is accepted. The result is
-    /// `None` for other agents, and for a file system on a block device. Such a file system is
-    /// refused here, and has to be configured as a mount step.
-    pub(crate) fn level_without_disk(&self) -> Option<FeatureLevel> {
-        if self.name != "Filesystem" {
-            return None;
-        }
+    /// For the agent `Filesystem`: whether its file system has no block device. Any other file
+    /// system has to be configured as a mount step.
+    fn mounts_no_disk(&self) -> bool {
         let kind = self.value("fstype").unwrap_or_default();
         let device = self.value("device").unwrap_or_default();
 
         // A redacted copy of the file hides the values of all parameters, and must still be valid.
         if kind == HIDDEN || WITHOUT_DISK.contains(&kind) {
-            return Some(FeatureLevel::SERVICE_STEPS);
+            return true;
         }
 
         // `//server/share` and `server:/export` are remote.
         let is_remote = device.starts_with("//")
             || device == HIDDEN
             || !device.starts_with('/') && device.contains(":/");
-        (is_remote || kind.starts_with("fuse.") || LATER_WITHOUT_DISK.contains(&kind))
-            .then_some(FeatureLevel::AGENT_EXTENSIONS)
+        is_remote || kind.starts_with("fuse.")
     }
 }
 
@@ -181,9 +162,9 @@ impl Agent {
 mod tests {
     use super::*;
 
-    /// Parses a file of this level with one service for each agent, which is written as
-    /// `AGENT NAME=VALUE...`. Returns the errors, or else the warnings about the feature level.
-    fn problems(level: u16, agents: &[&str]) -> String {
+    /// Parses a file with one service for each agent, which is written as `AGENT NAME=VALUE...`.
+    /// Returns the errors, or an empty text if there are none.
+    fn problems(agents: &[&str]) -> String {
         let mut services = String::new();
         for (number, agent) in agents.iter().enumerate() {
             let mut words = agent.split(' ');
@@ -195,18 +176,17 @@ mod tests {
             services += "</agent></service>\n";
         }
         let text = format!(
-            "<cluster name='a' config_version='1' feature_level='{level}'><clusternodes>
+            "<cluster name='a' config_version='1'><clusternodes>
              <clusternode name='n1' nodeid='1'><fence><method name='m'><device name='d'/></method>
              </fence></clusternode></clusternodes><fence_daemon automatic='1'/>
              <fencedevices><fencedevice name='d' agent='fence_dummy'/></fencedevices>
              <services>{services}</services></cluster>"
         );
         match crate::parse("", text.as_bytes()) {
-            Ok(parsed) => {
+            Ok(_) => {
                 // The file must stay valid when its secrets are hidden.
                 crate::parse("", crate::redact(&text).as_bytes()).unwrap();
-                let texts = parsed.warnings.iter().map(|warning| warning.message.as_str());
-                texts.filter(|text| text.contains("feature level")).collect()
+                String::new()
             }
             Err(errors) => format!("refused: {errors}"),
         }
@@ -217,19 +197,17 @@ mod tests {
         for source in ["fstype=efs", "fstype=zfs", "fstype=smb3", "fstype=fuse.s3fs", "device=a:/b"]
         {
             let agent = format!("Filesystem {source}");
-            assert_eq!(problems(4, &[&agent]), "");
-            // Release 0.4.0 could not read the file.
-            assert!(problems(3, &[&agent]).contains("needs feature level 4"), "{source}");
+            assert_eq!(problems(&[&agent]), "");
         }
-        assert_eq!(problems(3, &["Filesystem fstype=nfs"]), "");
+        assert_eq!(problems(&["Filesystem fstype=nfs"]), "");
         // A local device is a disk, even if its path contains `:/`.
-        assert!(problems(4, &["Filesystem fstype=xfs device=/dev/a:/b"]).contains("--mount"));
+        assert!(problems(&["Filesystem fstype=xfs device=/dev/a:/b"]).contains("--mount"));
     }
 
     /// Two steps with the same instance name would share containers and pid files (KP-38).
     #[test]
     fn an_instance_name_belongs_to_one_step() {
-        assert_eq!(problems(4, &["a lun=1 cman_name=lun.1", "a lun=2 cman_name=lun.2", "a"]), "");
+        assert_eq!(problems(&["a lun=1 cman_name=lun.1", "a lun=2 cman_name=lun.2", "a"]), "");
         for agents in [
             ["a cman_name=x", "b cman_name=x"],
             // `s1-1` is the default instance name of the first step of the second service.
@@ -237,10 +215,9 @@ mod tests {
             // A name does not make it another resource.
             ["a pool=p cman_name=x", "a pool=p"],
         ] {
-            assert!(problems(4, &agents).contains("belongs to the service s0"), "{agents:?}");
+            assert!(problems(&agents).contains("belongs to the service s0"), "{agents:?}");
         }
-        assert!(problems(4, &["a cman_name=../x"]).starts_with("refused"));
-        assert!(problems(3, &["a cman_name=x"]).contains("`cman_name` needs feature level 4"));
+        assert!(problems(&["a cman_name=../x"]).starts_with("refused"));
     }
 
     #[test]
@@ -249,7 +226,7 @@ mod tests {
         let agent = Agent::new("a", given.map(|(name, value)| (name.into(), value.into())).into());
         // `options` is marked as secret, and `passwd` looks like a secret.
         assert_eq!(given.map(|(name, _)| agent.is_secret(name)), [true, false, true, false]);
-        assert_eq!(problems(4, &["a x=1 y=2 cman_secret=x,y"]), "");
-        assert!(problems(4, &["a options=x cman_secret=option"]).contains("is not a parameter"));
+        assert_eq!(problems(&["a x=1 y=2 cman_secret=x,y"]), "");
+        assert!(problems(&["a options=x cman_secret=option"]).contains("is not a parameter"));
     }
 }

@@ -1,13 +1,11 @@
 //! The table of the numeric settings of the cluster: timeouts, ports and counts.
 //!
-//! Each entry has the name of an attribute, its limits, the advice for a value that is refused, and
-//! its *feature level*, which a file must have for the attribute to count. `schema.rs` lists each
-//! entry under its XML element, and the check of feature levels finds the entries there. The
-//! settings of a service have [their own table](crate::service_settings).
+//! Each entry has the name of an attribute, its limits, and the advice for a value that is refused.
+//! `schema.rs` lists each entry under its XML element. The settings of a service have
+//! [their own table](crate::service_settings).
 //!
-//! To add a setting, declare it here with a new feature level, and list it in `schema.rs`. Then
-//! give [`Config`](crate::Config) a field, fill the field with [`Setting::read`], and update the
-//! manual.
+//! To add a setting, declare it here, and list it in `schema.rs`. Then give
+//! [`Config`](crate::Config) a field, fill the field with [`Setting::read`], and update the manual.
 
 use crate::{
     config::{
@@ -17,7 +15,6 @@ use crate::{
     diagnostic::Findings,
     value::{Number, OutOfRange},
 };
-use cman_types::FeatureLevel;
 use core::{fmt::Display, ops::RangeInclusive, time::Duration};
 use roxmltree::Node;
 
@@ -25,16 +22,12 @@ use roxmltree::Node;
 #[derive(Debug)]
 pub(crate) struct Setting<T> {
     pub(crate) name: &'static str,
-    /// The feature level that has added the attribute to its element. In a file of a lower level
-    /// the attribute is ignored, as earlier releases ignore it (CF-10). This is the base level if
-    /// the element has always had the attribute.
-    pub(crate) level: FeatureLevel,
     pub(crate) number: Number<T>,
 }
 
 impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Setting<T> {
     const fn new(name: &'static str, number: Number<T>) -> Self {
-        Self { name, level: FeatureLevel::BASE, number }
+        Self { name, number }
     }
 
     /// Returns the value of this setting in `element`. The result is `None` if the attribute is
@@ -47,7 +40,6 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Setting<T> {
 /// `<cluster tolerance>`: how long an interruption may last without any effect.
 pub(crate) const TOLERANCE: Setting<u64> = Setting {
     name: "tolerance",
-    level: FeatureLevel::TOLERANCE,
     number: Number::milliseconds(
         in_ms(*TOLERANCES.start())..=in_ms(*TOLERANCES.end()),
         "write the milliseconds for which an interruption is tolerated, such as \
@@ -145,7 +137,7 @@ pub(crate) const LAST_MAN_STANDING_WINDOW: Setting<u64> = Setting::new(
     ),
 );
 
-/// The longest timeout of a watchdog. Earlier releases refuse a file with a longer one.
+/// The longest timeout of a watchdog.
 pub(crate) const WATCHDOG_TIMEOUT_MAX_SECONDS: u64 = 30;
 
 /// `<guard timeout>`: the time without renewal after which the watchdog resets the machine. The
@@ -189,7 +181,6 @@ pub(crate) const MAINTENANCE_TOKEN: Setting<u64> = Setting::new(
 /// longest [`MAINTENANCE_TOKEN`] tolerates.
 pub(crate) const MAINTENANCE_TOLERANCE: Setting<u64> = Setting {
     name: "tolerance",
-    level: FeatureLevel::TOLERANCE,
     number: Number::milliseconds(
         1..=600 * 1000,
         "write the length of the outage in milliseconds, or use `cman maintenance begin`",

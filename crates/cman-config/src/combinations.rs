@@ -193,7 +193,7 @@ mod tests {
             let node = |id| format!(r#"<clusternode name="n{id}" nodeid="{id}"/>"#);
             let nodes: String = (1..=count).map(node).collect();
             let text = format!(
-                r#"<cluster name="a" config_version="1" feature_level="2">
+                r#"<cluster name="a" config_version="1">
                 <clusternodes>{nodes}</clusternodes>{rest}</cluster>"#
             );
             warning(&crate::parse("cluster.conf", text.as_bytes()).unwrap())

@@ -1,6 +1,6 @@
 //! The content of a valid `cluster.conf`.
 
-use cman_types::{FeatureLevel, NodeId, timeouts::Timeouts};
+use cman_types::{NodeId, timeouts::Timeouts};
 use core::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     ops::RangeInclusive,
@@ -67,8 +67,6 @@ pub struct Config {
     pub cluster_name: String,
     /// The revision of the file, at least 1; its author increases it with each change.
     pub config_version: u64,
-    /// Which features the cluster may use. This release supports the level.
-    pub feature_level: FeatureLevel,
     /// The number of the cluster: as given, else computed from its name.
     pub cluster_id: u16,
     /// The nodes, ascending by id; at least one, each id and each name once.

@@ -10,15 +10,15 @@
 //! | stage | modules |
 //! |---|---|
 //! | The bytes are decoded, and parsed as XML. | `encoding`, `document`, `lookalikes` |
-//! | Settings that need a higher feature level than the file's are blanked out. | `feature_level` |
+//! | A file in an unknown format is refused. | `feature_level` |
 //! | Unknown and obsolete names are reported. | `schema`, `unused`, `suggest` |
 //! | The elements are read. | `read`, `elements`, `read_fencing`, `read_services`, `value` |
 //! | The values are checked against each other. | `rules`, `votes`, `quorum_options` |
 //! | The problems are sorted and printed. | `code`, `diagnostic`, `excerpt`, `source`, `text` |
 //!
 //! The result is a [`Config`] and a [`Fencing`]. Smaller elements, such as `guard`, `witness` and
-//! `alert`, have a module of that name with both their type and their reader. The limits and
-//! feature levels of the settings are in two tables, `cluster_settings` and [`service_settings`].
+//! `alert`, have a module of that name with both their type and their reader. The limits of
+//! the settings are in two tables, `cluster_settings` and [`service_settings`].
 //!
 //! The crate also has helpers for the programs that use a configuration:
 //!
@@ -100,7 +100,7 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
 pub use duration::parse_duration;
 pub use editable::EditableFile;
-pub use feature_level::{LEVEL_ATTRIBUTE, LaterSetting, later_settings};
+pub use feature_level::{LEVEL_ATTRIBUTE, LEVEL_MAX};
 pub use fencing::{
     AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
     NodeFencing, OPTIONS_FILE, Uses, is_storage_agent,
@@ -129,7 +129,6 @@ pub use witness::{Credentials, DISK_SLOTS_MAX, Location, StoreKind, WitnessConfi
 use content_hash::content_hash;
 use diagnostic::Findings;
 use encoding::Decoded;
-use feature_level::Levels;
 
 /// A configuration, and the problems of its file that the author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -144,6 +143,9 @@ pub struct Parsed {
     pub warnings: Diagnostics,
     /// A hash of all elements and attributes. It shows changes of those that cman does not use.
     pub content_hash: u64,
+    /// The attribute `feature_level`, or 1 without it. Only the id of the configuration depends
+    /// on it.
+    pub stated_level: u16,
 }
 
 /// Reads the bytes of a `cluster.conf`. `file_name` is only used to name the file in messages.
@@ -152,18 +154,13 @@ pub struct Parsed {
 /// All the problems of the file together, in the order of the file, warnings included. Only a file
 /// that is not XML at all, or has an unknown feature level, is reported with that problem alone.
 pub fn parse(file_name: &str, bytes: &[u8]) -> Result<Parsed, Diagnostics> {
-    parse_with(Levels::SUPPORTED, file_name, bytes)
-}
-
-fn parse_with(levels: Levels, file_name: &str, bytes: &[u8]) -> Result<Parsed, Diagnostics> {
-    parse_or_first_problem(levels, file_name, bytes)
+    parse_or_first_problem(file_name, bytes)
         .unwrap_or_else(|problem| Err(Diagnostics::of_one(file_name, *problem)))
 }
 
 /// The outer error is a problem that prevents all further checks. The inner error has the problems
 /// that the checks have found.
 fn parse_or_first_problem(
-    levels: Levels,
     file_name: &str,
     bytes: &[u8],
 ) -> Result<Result<Parsed, Diagnostics>, Box<Diagnostic>> {
@@ -179,26 +176,23 @@ fn parse_or_first_problem(
     let document = document::document(&source, &markup, &mut findings)?;
     let root = document.root_element();
 
-    let Some(level) = levels.read(root, &mut findings) else {
+    let Some(stated_level) = feature_level::read(root, &mut findings) else {
         return Ok(Err(findings.into_diagnostics(file_name)));
     };
-    // Settings that need a higher feature level are blanked out, and the rest is parsed again.
-    let read = match levels.without_later_settings(root, level, &mut findings) {
-        None => read::config(root, level, &mut findings),
-        Some(markup) => {
-            // The first parse has already reported any warning that this one could find.
-            let document = document::document(&source, &markup, &mut Findings::new(&source))?;
-            read::config(document.root_element(), level, &mut findings)
-        }
-    };
+    let read = read::config(root, &mut findings);
 
     let diagnostics = findings.into_diagnostics(file_name);
     Ok(match read {
         Some((config, fencing, disk_votes)) if !diagnostics.has_errors() => {
-            // The hash covers the whole file, so that it does not depend on which settings a
-            // release knows.
             let content_hash = content_hash(root);
-            Ok(Parsed { config, fencing, disk_votes, warnings: diagnostics, content_hash })
+            Ok(Parsed {
+                config,
+                fencing,
+                disk_votes,
+                warnings: diagnostics,
+                content_hash,
+                stated_level,
+            })
         }
         _ => Err(diagnostics),
     })

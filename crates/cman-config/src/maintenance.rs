@@ -11,10 +11,7 @@ use crate::{
     text::shown,
     value::{attribute, child, required, span_of},
 };
-use cman_types::{
-    FeatureLevel,
-    timeouts::{token_for_tolerance, tolerance_of_token},
-};
+use cman_types::timeouts::tolerance_of_token;
 use core::time::Duration;
 use jiff::Timestamp;
 use roxmltree::Node;
@@ -22,8 +19,8 @@ use roxmltree::Node;
 /// A maintenance. Its timeouts apply for as long as the element exists, even after `until`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Maintenance {
-    /// The token timeout, for which a node may be silent, during the maintenance. Clusters below
-    /// feature level 5 do not support `tolerance`, and announce an outage by this timeout instead.
+    /// The token timeout, for which a node may be silent, during the maintenance. A file may
+    /// announce an outage by this timeout instead of `tolerance`.
     pub token: Option<Duration>,
     /// The longest outage that has no effect during the maintenance.
     pub tolerance: Option<Duration>,
@@ -48,15 +45,10 @@ impl Maintenance {
     /// The longest reason, in bytes.
     pub const REASON_MAX: usize = 200;
 
-    /// Announces an outage: as a tolerance if the feature level allows that, and otherwise as a
-    /// token timeout.
+    /// Announces an outage, in place of any that it has announced so far.
     #[must_use]
-    pub fn with_outage(self, outage: Duration, level: FeatureLevel) -> Self {
-        if level >= FeatureLevel::TOLERANCE {
-            Self { token: None, tolerance: Some(outage), ..self }
-        } else {
-            Self { token: Some(token_for_tolerance(outage)), tolerance: None, ..self }
-        }
+    pub fn with_outage(self, outage: Duration) -> Self {
+        Self { token: None, tolerance: Some(outage), ..self }
     }
 
     /// The outage that it announces, if it announces one. If both forms are given, the longer

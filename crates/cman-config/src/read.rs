@@ -24,7 +24,6 @@ use crate::{
     value::{self, Number, child, children},
     votes, witness,
 };
-use cman_types::FeatureLevel;
 use core::time::Duration;
 use roxmltree::Node;
 
@@ -32,7 +31,6 @@ use roxmltree::Node;
 /// or `None` if a compulsory value is missing or unusable.
 pub(crate) fn config(
     root: Node<'_, '_>,
-    feature_level: FeatureLevel,
     findings: &mut Findings<'_>,
 ) -> Option<(Config, Fencing, u32)> {
     if !value::is_named(root, "cluster") {
@@ -89,7 +87,6 @@ pub(crate) fn config(
 
     let config = Config {
         config_version: config_version?,
-        feature_level,
         cluster_id: cman.cluster_id.unwrap_or_else(|| cluster_id_of(name)),
         cluster_name: usable_name(name).to_owned(),
         nodes,

@@ -2,27 +2,20 @@
 //!
 //! Besides its own settings, cman knows many of the original cman of 2005 and of corosync. It
 //! ignores these, and tells the author what to write instead. The messages about ignored and
-//! unknown names, the list of [later settings](crate::later_settings), and a test of the manual are
-//! all derived from this schema.
-//!
-//! The *feature level* of a file says which features all nodes support. A new element or attribute
-//! needs a new level, because earlier releases ignore it (CF-10).
+//! unknown names, and a test of the manual, are derived from this schema.
 
 use crate::{
     cluster_settings::{self as settings, Setting},
     service_settings,
 };
 use Child::{Checked, Unchecked};
-use Treatment::{NoEffect, NotUsedYet, Read, ReadFrom, SilentFor};
-use cman_types::FeatureLevel;
+use Treatment::{NoEffect, NotUsedYet, Read, SilentFor};
 
 /// How cman treats an element or an attribute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Treatment {
     /// It is a part of the configuration.
     Read,
-    /// It is a part of the configuration if the file has at least this feature level.
-    ReadFrom(FeatureLevel),
     /// It is obsolete, and gets a warning. The text says what to write instead.
     NoEffect(&'static str),
     /// It is for a feature or program that this version lacks, and gets a note with this text.
@@ -41,9 +34,9 @@ impl Treatment {
         if is_accepted { Self::Read } else { otherwise }
     }
 
-    /// Whether the element or attribute is a part of the configuration, at some feature level.
+    /// Whether the element or attribute is a part of the configuration.
     pub(crate) const fn is_read(self) -> bool {
-        matches!(self, Self::Read | Self::ReadFrom(_))
+        matches!(self, Self::Read)
     }
 }
 
@@ -51,8 +44,6 @@ impl Treatment {
 #[derive(Debug)]
 pub(crate) struct Element {
     pub(crate) name: &'static str,
-    /// The feature level that has added the element.
-    pub(crate) level: FeatureLevel,
     pub(crate) attributes: &'static [(&'static str, Treatment)],
     /// Whether all other attributes are options of a fence agent.
     pub(crate) takes_options: bool,
@@ -95,23 +86,15 @@ impl Element {
     }
 }
 
-/// Returns the entry of an attribute whose name and feature level `cluster_settings` declares.
+/// Returns the entry of an attribute whose name `cluster_settings` declares.
 const fn entry<T>(setting: &Setting<T>) -> (&'static str, Treatment) {
-    (setting.name, ReadFrom(setting.level))
+    (setting.name, Read)
 }
 
 /// The defaults for an element: it is empty, and may be given once.
-const PLAIN: Element = Element {
-    name: "",
-    level: FeatureLevel::BASE,
-    attributes: &[],
-    takes_options: false,
-    children: &[],
-    once: true,
-};
+const PLAIN: Element =
+    Element { name: "", attributes: &[], takes_options: false, children: &[], once: true };
 const REPEATED: Element = Element { once: false, ..PLAIN };
-/// The defaults for the elements within a service, which were added together.
-const SERVICE_PART: Element = Element { level: FeatureLevel::SERVICE_STEPS, ..REPEATED };
 
 // The advice that several names share.
 const NO_LOCKS: Treatment =
@@ -216,12 +199,7 @@ static GUARD: Element = Element {
     ..PLAIN
 };
 
-static SERVICES: Element = Element {
-    name: "services",
-    level: FeatureLevel::SERVICES,
-    children: &[Checked(&SERVICE)],
-    ..PLAIN
-};
+static SERVICES: Element = Element { name: "services", children: &[Checked(&SERVICE)], ..PLAIN };
 
 static SERVICE: Element = Element {
     name: "service",
@@ -243,35 +221,30 @@ const SERVICE_ATTRIBUTES: [(&str, Treatment); 1 + service_settings::ALL.len()] =
     let mut index = 0;
     while index < service_settings::ALL.len() {
         let setting = service_settings::ALL[index];
-        attributes[1 + index] = (setting.name, ReadFrom(setting.level));
+        attributes[1 + index] = (setting.name, Read);
         index += 1;
     }
     attributes
 };
 
 static ADDRESS: Element =
-    Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..SERVICE_PART };
+    Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..REPEATED };
 
-static DRBD: Element = Element {
-    name: "drbd",
-    level: FeatureLevel::DRBD,
-    attributes: &[("resource", Read)],
-    ..REPEATED
-};
+static DRBD: Element = Element { name: "drbd", attributes: &[("resource", Read)], ..REPEATED };
 
 static MOUNT: Element = Element {
     name: "mount",
     attributes: &[("device", Read), ("directory", Read), ("type", Read), ("options", Read)],
-    ..SERVICE_PART
+    ..REPEATED
 };
 
-static UNIT: Element = Element { name: "unit", attributes: &[("name", Read)], ..SERVICE_PART };
+static UNIT: Element = Element { name: "unit", attributes: &[("name", Read)], ..REPEATED };
 
 static AGENT: Element = Element {
     name: "agent",
     attributes: &[("name", Read)],
     children: &[Checked(&PARAM)],
-    ..SERVICE_PART
+    ..REPEATED
 };
 
 static PARAM: Element =
@@ -280,7 +253,6 @@ static PARAM: Element =
 /// A planned outage, or work on a service.
 static MAINTENANCE: Element = Element {
     name: "maintenance",
-    level: FeatureLevel::MAINTENANCE,
     attributes: &[
         entry(&settings::MAINTENANCE_TOKEN),
         entry(&settings::MAINTENANCE_TOLERANCE),
@@ -294,7 +266,6 @@ static MAINTENANCE: Element = Element {
 /// The command that reports failures.
 static ALERT: Element = Element {
     name: "alert",
-    level: FeatureLevel::ALERTS,
     attributes: &[("command", Read), entry(&settings::ALERT_DELAY), entry(&settings::ALERT_REPEAT)],
     ..PLAIN
 };
@@ -302,14 +273,13 @@ static ALERT: Element = Element {
 /// The tie-breaker on shared storage.
 static WITNESS: Element = Element {
     name: "witness",
-    level: FeatureLevel::WITNESS,
     attributes: &[
         ("credentials", Read),
         ("endpoint", Read),
         ("id", Read),
-        ("ping", ReadFrom(FeatureLevel::WITNESS_PING)),
+        ("ping", Read),
         entry(&settings::WITNESS_POLL),
-        ("slots", ReadFrom(FeatureLevel::DISK_WITNESS)),
+        ("slots", Read),
         ("trial", Read),
         ("url", Read),
     ],
@@ -475,7 +445,7 @@ pub(crate) static CLUSTERNODE: Element = Element {
         ("address", Read),
         ("votes", Read),
         ("votes_only", Read),
-        ("drained", ReadFrom(FeatureLevel::SERVICES)),
+        ("drained", Read),
         ("ifname", INTERFACE),
         ("weight", NO_LOCKS),
     ],
@@ -569,6 +539,41 @@ pub(crate) static ELEMENTS: [&Element; 24] = [
 mod tests {
     use super::*;
 
+    /// The paths of all settings within an element that have an effect.
+    fn paths_of_settings(prefix: &str, element: &Element) -> Vec<String> {
+        let attributes = element.attributes.iter().filter(|(_, treatment)| treatment.is_read());
+        let mut paths: Vec<_> = attributes.map(|(name, _)| format!("{prefix}@{name}")).collect();
+        for child in element.children {
+            let path = format!("{prefix}{}", child.name());
+            match child {
+                Checked(known) => paths.extend(paths_of_settings(&format!("{path}/"), known)),
+                Unchecked(_, Read) => {}
+                Unchecked(..) => continue,
+            }
+            paths.push(path);
+        }
+        paths
+    }
+
+    /// Each release has stored a list of the settings that it added. A stored file may have any of
+    /// them, so all must keep their effect. A new setting needs a new list.
+    #[test]
+    fn the_settings_are_those_that_the_releases_have_stored() {
+        let stored = concat!(
+            include_str!("../../../testing/releases/0.2.0/settings.txt"),
+            include_str!("../../../testing/releases/0.4.0/settings.txt"),
+            include_str!("../../../testing/releases/0.5.0/settings.txt"),
+            include_str!("../../../testing/releases/0.6.0/settings.txt"),
+        );
+        let mut stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
+        stored.sort_unstable();
+        stored.dedup();
+
+        let mut read = paths_of_settings("", &CLUSTER);
+        read.sort_unstable();
+        assert_eq!(read, stored);
+    }
+
     /// Names with their treatments, of an element's attributes and of the elements within it.
     fn names(element: &Element) -> Vec<(&'static str, Treatment)> {
         let children = element.children.iter().map(|child| match child {
@@ -600,7 +605,7 @@ mod tests {
                     if let SilentFor(_, &treatment) = treatment { treatment } else { treatment };
                 let found = match treatment {
                     SilentFor(..) => false,
-                    Read | ReadFrom(_) => {
+                    Read => {
                         let heads = [format!("\n**{name}**"), format!("\n### {name}\n")];
                         heads.iter().any(|head| read.contains(head))
                     }

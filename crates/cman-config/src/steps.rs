@@ -2,7 +2,7 @@
 //!
 //! The node that runs a service starts its steps in order, and stops them in reverse.
 
-use cman_types::{FeatureLevel, text::one_line};
+use cman_types::text::one_line;
 use core::fmt;
 
 /// The most steps of one service.
@@ -114,17 +114,6 @@ impl Step {
     #[must_use]
     pub fn drbd(&self) -> Option<&str> {
         if let Self::Drbd(resource) = self { Some(resource) } else { None }
-    }
-
-    /// The feature level that `cluster.conf` needs for this step, so that all nodes can run it. A
-    /// unit that is the only step of its service is not covered here, and needs a lower level.
-    #[must_use]
-    pub fn level(&self) -> FeatureLevel {
-        match self {
-            Self::Mount(_) | Self::Unit(_) => FeatureLevel::SERVICE_STEPS,
-            Self::Agent(agent) => agent.level().max(FeatureLevel::SERVICE_STEPS),
-            Self::Drbd(_) => FeatureLevel::DRBD,
-        }
     }
 
     /// Whether both steps manage the same resource, as far as their configuration shows.

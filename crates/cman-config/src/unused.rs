@@ -99,7 +99,7 @@ impl Walk<'_, '_> {
         };
 
         let (code, help) = match treatment.with_value(attribute.value().trim()) {
-            Treatment::Read | Treatment::ReadFrom(_) | Treatment::SilentFor(..) => return,
+            Treatment::Read | Treatment::SilentFor(..) => return,
             Treatment::NoEffect(help) => (Code::NoEffect, help),
             Treatment::NotUsedYet(help) => (Code::NotUsedYet, help),
         };
@@ -168,7 +168,7 @@ impl Walk<'_, '_> {
                     _ => {}
                 }
             }
-            Some(Child::Unchecked(_, Treatment::Read | Treatment::ReadFrom(_))) => {}
+            Some(Child::Unchecked(_, Treatment::Read)) => {}
             Some(Child::Unchecked(known, Treatment::NoEffect(help))) => {
                 if self.noted.insert((inside, known)) {
                     let message = format!("`<{name}>` within `<{inside}>` has no effect");
@@ -192,9 +192,6 @@ impl Walk<'_, '_> {
     }
 
     fn stray_text(&mut self, node: Node<'_, '_>, schema: &'static Element) {
-        // Before the file was parsed, the settings above its feature level were replaced with
-        // blanks. So the text is taken from the parsed document: in the original file, those
-        // settings would look like stray text.
         let raw = node.document().input_text().get(node.range()).unwrap_or("");
         let text = raw.trim();
         if text.is_empty() {

@@ -1,5 +1,5 @@
 //! Checks cluster.conf(5): its examples are valid, its messages are real, its tables are complete,
-//! and its defaults and feature levels are those of the code.
+//! and its defaults are those of the code.
 #![expect(clippy::unwrap_used, reason = "a manual that cannot be read is a failed test")]
 
 use cman_config::{
@@ -7,7 +7,6 @@ use cman_config::{
     SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, parse,
     service_settings::{self, Kind, Value},
 };
-use cman_types::FeatureLevel;
 use std::{fs, path::Path};
 
 fn manual() -> String {
@@ -33,73 +32,6 @@ fn descriptions(manual: &str, element: &str) -> (String, Vec<(String, String)>) 
         .filter(|(name, _)| !name.contains(' '))
         .map(|(name, text)| (name.to_owned(), unwrapped(text)));
     (introduction, attributes.collect())
-}
-
-/// The number that follows these words in a text.
-fn number_after(text: &str, words: &str) -> Option<u16> {
-    let (_, rest) = text.split_once(words)?;
-    rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-}
-
-/// Returns the feature level that a setting such as `witness/@ping` needs, or `None` if it needs no
-/// higher level than its element. This parses a file of level 1 that has only the setting, and
-/// takes the level from the warning.
-fn needed_level(path: &str) -> Option<u16> {
-    let (elements, attribute) = match path.split_once('@') {
-        Some((elements, name)) => (elements, format!(" {name}='1'")),
-        None => (path, String::new()),
-    };
-    let elements: Vec<_> = elements.split_terminator('/').collect();
-
-    let mut text = "<cluster".to_owned();
-    text.extend(elements.iter().map(|name| format!("><{name}")));
-    text += &format!("{attribute}>");
-    text.extend(elements.iter().rev().map(|name| format!("</{name}>")));
-    text += "</cluster>";
-
-    // Such a file lacks its nodes, so it is never valid.
-    let problems = parse("cluster.conf", text.as_bytes()).unwrap_err().to_string();
-    number_after(&problems, &format!("`{path}` needs feature level "))
-}
-
-/// The paths of the elements below `<cluster>`, such as `services/service`. Each release has a list
-/// of its settings, in which a line with `#` is a comment and one with `@` an attribute.
-fn element_paths() -> Vec<String> {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/releases");
-    let mut paths = Vec::new();
-    for release in fs::read_dir(releases).unwrap() {
-        let list = release.unwrap().path().join("settings.txt");
-        if list.exists() {
-            let list = fs::read_to_string(list).unwrap();
-            paths.extend(list.lines().filter(|line| !line.contains(['#', '@'])).map(str::to_owned));
-        }
-    }
-    paths
-}
-
-/// The manual must state the level of every element and attribute that needs one (CF-10).
-#[test]
-fn the_feature_levels_are_those_of_the_manual() {
-    let manual = manual();
-    assert!(manual.contains(&format!("supports the levels 1 to {}.", FeatureLevel::HIGHEST)));
-
-    let mut elements = vec![("cluster".to_owned(), String::new())];
-    for path in element_paths() {
-        let name = path.rsplit('/').next().unwrap();
-        let (introduction, _) = descriptions(&manual, name);
-        let stated = number_after(&introduction.to_lowercase(), "needs feature level ");
-        assert_eq!(stated, needed_level(&path), "the feature level of {path}");
-        elements.push((name.to_owned(), format!("{path}/")));
-    }
-    assert!(elements.iter().any(|(name, _)| name == "service"), "the samples are missing");
-
-    for (name, prefix) in elements {
-        for (attribute, text) in descriptions(&manual, &name).1 {
-            let path = format!("{prefix}@{attribute}");
-            let stated = number_after(&text, "Needs feature level ");
-            assert_eq!(stated, needed_level(&path), "the feature level of {path}");
-        }
-    }
 }
 
 #[test]

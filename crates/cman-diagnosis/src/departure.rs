@@ -290,7 +290,7 @@ mod tests {
     /// Only a stuck service with fencing needs its node to be fenced (KP-06, LK-16).
     #[test]
     fn a_service_without_fencing_never_makes_its_node_drop_out() {
-        let text = r#"<cluster name="a" config_version="1" feature_level="2">
+        let text = r#"<cluster name="a" config_version="1">
             <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes><services>
             <service name="web" unit="web.service" fencing="off"/></services></cluster>"#;
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
@@ -319,7 +319,7 @@ mod tests {
     /// n1 cannot stop `web`, and n2 is already running it under a newer token (LK-11, LK-16).
     #[test]
     fn a_service_is_still_stuck_after_another_node_has_taken_it_over() {
-        let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+        let text = r#"<cluster name="a" config_version="1"><clusternodes>
             <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/></clusternodes>
             <services><service name="web" unit="web.service" fencing="off"/></services></cluster>"#;
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;

@@ -119,7 +119,7 @@ mod tests {
 
     /// A maintenance until second 600. Its token timeout of 75 s tolerates an outage of 30 s.
     fn config() -> Config {
-        let text = "<cluster name='a' config_version='7' feature_level='3'><clusternodes>\
+        let text = "<cluster name='a' config_version='7'><clusternodes>\
                     <clusternode name='n1' nodeid='1'/></clusternodes><maintenance token='75000' \
                     until='1970-01-01T00:10:00Z' services='*' reason='new switch'/></cluster>";
         cman_config::parse("", text.as_bytes()).unwrap().config

@@ -8,7 +8,6 @@ use crate::{
     find,
 };
 use cman_config::EditableFile;
-use cman_types::FeatureLevel;
 
 /// The settings of `<alert>`. Times are in seconds, and `None` stands for the default.
 #[expect(missing_debug_implementations, reason = "the command is a secret")]
@@ -18,8 +17,7 @@ pub struct NewAlert<'a> {
     pub repeat: Option<u32>,
 }
 
-/// Adds the alert, or replaces the existing one. Raises the feature level if it is too low for
-/// alerts.
+/// Adds the alert, or replaces the existing one.
 pub fn set_alert(file: &EditableFile, alert: &NewAlert<'_>) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -34,7 +32,6 @@ pub fn set_alert(file: &EditableFile, alert: &NewAlert<'_>) -> Result<Edited, Ed
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
-    draft.require_level(root, FeatureLevel::ALERTS);
     draft.finish(root)
 }
 

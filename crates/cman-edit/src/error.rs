@@ -53,23 +53,6 @@ pub enum EditError {
         "{0} has other settings that contradict the change of corosync.conf; change it instead"
     )]
     Contradiction(String),
-    /// A file that is to replace the configuration lacks a step of a service, such as a mount. That
-    /// kind of step did not exist when the file was written, so its removal is probably not
-    /// intended.
-    #[error(
-        "{file} was written for an earlier release, and would remove `<{element}>` from the \
-         service {service}; copy the service from `cman config show`, or write \
-         feature_level=\"{level}\" in `<cluster>` if you mean to remove that"
-    )]
-    LaterStep {
-        file: String,
-        /// The name of the service.
-        service: String,
-        /// The kind of the step, such as `mount`.
-        element: String,
-        /// The feature level that introduced this kind of step.
-        level: cman_types::FeatureLevel,
-    },
     /// A line of `corosync.conf` cannot be read.
     #[error("{file}:{line}: {problem}")]
     Corosync {

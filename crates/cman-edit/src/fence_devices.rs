@@ -7,8 +7,7 @@ use crate::{
     error::EditError,
     find, nodes,
 };
-use cman_config::{EditableFile, OPTIONS_FILE, shown};
-use cman_types::FeatureLevel;
+use cman_config::{EditableFile, shown};
 use roxmltree::Node;
 
 pub(crate) const LIST: &str = "fencedevices";
@@ -43,16 +42,8 @@ pub fn add_fence_device(
         .with("agent", agent)
         .with_options(options)?;
     let mut draft = Draft::new(file);
-    require_level_of(&mut draft, root, options);
     insert_device(&mut draft, root, element);
     draft.finish(root)
-}
-
-/// Raises the feature level if the options of a device need that.
-pub(crate) fn require_level_of(draft: &mut Draft<'_>, root: Node<'_, '_>, options: &[String]) {
-    if options.iter().any(|option| option.split('=').next() == Some(OPTIONS_FILE)) {
-        draft.require_level(root, FeatureLevel::FENCE_OPTIONS_FILE);
-    }
 }
 
 /// Inserts a `<fencedevice>`, and switches automatic fencing on as [`add_fence_device`] describes.

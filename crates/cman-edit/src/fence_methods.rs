@@ -19,9 +19,7 @@ use crate::{
     draft::{Draft, Edited},
     element::Element,
     error::EditError,
-    fence_devices::{
-        AUTOMATIC_FENCING, LIST, insert_device, require_level_of, switch_automatic_on,
-    },
+    fence_devices::{AUTOMATIC_FENCING, LIST, insert_device, switch_automatic_on},
     find, nodes, watchdog_timeout,
 };
 use cman_config::{EditableFile, GUARD_AGENT, is_storage_agent};
@@ -79,7 +77,6 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     let mut draft = Draft::new(file);
     if let Some(agent) = new.agent {
         let device = device_element(new.device, agent).with_options(&device_options)?;
-        require_level_of(&mut draft, root, &device_options);
         match present {
             Some(present) => draft.exchange(present, &device),
             None => insert_device(&mut draft, root, device),

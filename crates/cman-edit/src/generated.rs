@@ -168,7 +168,7 @@ mod tests {
     use crate::{changed_settings, replace_node, succeed};
 
     /// A configuration with all generated values.
-    const FULL: &str = "<cluster name='a' config_version='7' feature_level='4'><clusternodes>\
+    const FULL: &str = "<cluster name='a' config_version='7'><clusternodes>\
         <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2'/></clusternodes>\
         <witness url='disk:///dev/w' id='a1' poll='1200' slots='1 2'/><services>\
         <service name='ip' address='10.0.0.9' spread_order='n2,n1'/></services></cluster>";

@@ -8,7 +8,6 @@
 //! |---|---|
 //! | `nodes` | adds, replaces and removes nodes, and gives them ids |
 //! | `fence_devices` | adds and removes fence devices |
-//! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
 //! | `tolerance` | sets the tolerance |
 //! | `watchdog_timeout` | lets the timeout of the watchdog follow the tolerance |
@@ -16,7 +15,7 @@
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | prepares a whole file to replace the present one |
 //! | `generated` | fills the values that cman generates into such a file |
-//! | `older_files` | keeps the settings that did not exist when such a file was written |
+//! | `derived_values` | keeps the node addresses and the watchdog's timeout that such a file lacks |
 //! | `services` | adds, changes and removes services, and drains nodes |
 //! | `discarded_copy` | records that a DRBD copy of a service was given up |
 //! | `spread` | chooses the preferred nodes of services that name none |
@@ -52,11 +51,11 @@
 mod alert;
 mod compare;
 mod corosync;
+mod derived_values;
 mod discarded_copy;
 mod draft;
 mod element;
 mod error;
-mod feature_level;
 mod fence_devices;
 mod fence_methods;
 pub mod find;
@@ -65,7 +64,6 @@ mod layout;
 mod maintenance;
 mod masks;
 mod nodes;
-mod older_files;
 mod path;
 mod replacement;
 mod services;
@@ -84,10 +82,10 @@ pub use corosync::{
     Converted, NotConverted, apply_corosync, corosync_users, from_corosync, import_corosync,
     is_same_corosync, repeat_corosync, to_corosync,
 };
+pub use derived_values::keep_derived_values;
 pub use discarded_copy::{discard_copy, trust_both_copies};
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
-pub use feature_level::{keep_level, require_level};
 pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
 pub use fence_methods::{
     NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
@@ -99,7 +97,6 @@ pub use nodes::{
     FenceUse, NewAddress, NewNode, add_node, add_node_ids, has_node, keep_removed_ids, remove_node,
     replace_node, set_node_address, with_node_addresses,
 };
-pub use older_files::{keep_later_settings, level_written_for};
 pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,

@@ -12,7 +12,6 @@ use crate::{
     services::find_service,
 };
 use cman_config::{Covered, EditableFile, Maintenance};
-use cman_types::FeatureLevel;
 use roxmltree::Node;
 
 pub(crate) const ELEMENT: &str = "maintenance";
@@ -35,7 +34,6 @@ pub fn begin_maintenance(
 
     let mut draft = Draft::new(file);
     draft.set_maintenance(root, Some(maintenance));
-    draft.require_level(root, FeatureLevel::MAINTENANCE);
     draft.finish(root)
 }
 
@@ -120,7 +118,7 @@ mod tests {
     /// A cluster with the services `web` and `db`, and no maintenance.
     fn plain() -> EditableFile {
         file(
-            "<cluster name='a' config_version='1' feature_level='2'><clusternodes><clusternode \
+            "<cluster name='a' config_version='1'><clusternodes><clusternode \
              name='n1' nodeid='1'/></clusternodes><services><service name='web' \
              address='10.0.0.8'/><service name='db' address='10.0.0.9'/></services></cluster>",
         )

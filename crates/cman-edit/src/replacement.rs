@@ -9,31 +9,28 @@ use crate::{
     compare::{Difference, differences},
     draft::{Draft, Edited},
     error::EditError,
-    feature_level::level,
     find, maintenance,
     nodes::{HIGHEST_ID, highest_id},
     services::find_service,
 };
-use cman_config::{EditableFile, LEVEL_ATTRIBUTE, NodeConfig, Parsed, mark};
+use cman_config::{EditableFile, NodeConfig, Parsed, mark};
 use cman_types::NodeId;
 
-/// Attributes that the tools maintain. The author of a file cannot know their present values.
-const MAINTAINED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
+/// Attributes whose values make no difference. The tools maintain the first two, so the author of
+/// a file cannot know them. The last one has no effect.
+const IGNORED: [&str; 3] = [
+    "/cluster/@config_version",
+    "/cluster/clusternodes/@highest_nodeid",
+    "/cluster/@feature_level",
+];
 
-const LEVEL_PATH: &str = "/cluster/@feature_level";
-
-/// The differences between the two files, without those in attributes that the tools maintain.
+/// The differences between the two files, without those that change no setting.
 pub fn changed_settings(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<Vec<Difference>, EditError> {
     let mut changed = differences(present, new)?;
-    // The feature level never falls (CF-11), so a lower level in `new` changes nothing.
-    let raises_level =
-        level(new.document()?.root_element()) > level(present.document()?.root_element());
-    let is_maintained =
-        |path: &str| MAINTAINED.contains(&path) || (path == LEVEL_PATH && !raises_level);
-    changed.retain(|difference| !is_maintained(&difference.path));
+    changed.retain(|difference| !IGNORED.contains(&difference.path.as_str()));
     Ok(changed)
 }
 
@@ -85,9 +82,9 @@ pub fn keep_maintenance(
     Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
 }
 
-/// Makes `new` the successor of `present`: it gets a higher version, keeps the feature level, and
-/// no later node gets the id of one that was removed. The result depends only on the two files, so
-/// nodes that do this separately write the same bytes.
+/// Makes `new` the successor of `present`: it gets a higher version, and no later node gets the id
+/// of one that was removed. The result depends only on the two files, so nodes that do this
+/// separately write the same bytes.
 pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, EditError> {
     let old_document = present.document()?;
     let document = new.document()?;
@@ -100,9 +97,6 @@ pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, Edi
     let config_version =
         Draft::new(present).next_version(old_root)?.max(stated_version.unwrap_or(0));
     draft.set(root, "config_version", config_version);
-    if level(old_root) > level(root) {
-        draft.set(root, LEVEL_ATTRIBUTE, level(old_root));
-    }
     if let Some(list) = find::child(root, "clusternodes")
         && highest_id(old_root) > highest_id(root)
     {
@@ -140,18 +134,17 @@ mod tests {
         assert_eq!(changed_settings(&present, &file(1, "", 2)).unwrap().len(), 2);
     }
 
-    /// A cluster refuses a configuration with a lower feature level than it has (CF-11).
     #[test]
-    fn a_file_can_raise_the_feature_level_but_not_lower_it() {
+    fn the_feature_level_is_no_difference_and_is_not_carried_over() {
         let plain = file(9, "", 3);
-        let raised = plain.text().replace("name='a'", "name='a' feature_level='2'");
-        let raised = EditableFile::read("", raised.as_bytes()).unwrap();
+        let stated = plain.text().replace("name='a'", "name='a' feature_level='2'");
+        let stated = EditableFile::read("", stated.as_bytes()).unwrap();
 
-        assert_eq!(changed_settings(&raised, &plain).unwrap(), []);
-        assert_eq!(changed_settings(&plain, &raised).unwrap().len(), 1);
+        assert_eq!(changed_settings(&stated, &plain).unwrap(), []);
+        assert_eq!(changed_settings(&plain, &stated).unwrap(), []);
 
-        let next = EditableFile::read("", &succeed(&raised, &file(1, "", 4)).unwrap().bytes);
-        assert_eq!(level(next.unwrap().document().unwrap().root_element()), 2);
+        let next = succeed(&stated, &file(1, "", 4)).unwrap().bytes;
+        assert!(!String::from_utf8(next).unwrap().contains("feature_level"));
     }
 
     /// Without the mark, a node that has lost its state could found the cluster again.

@@ -2,8 +2,7 @@
 //!
 //! A service consists of IP addresses and of *steps*, such as mounts and systemd units. Both lists
 //! have two forms. A single plain address or a single unit is written in the *short form*, as the
-//! attribute `address` or `unit`. Anything else is written as child elements of `<service>`. The
-//! short form is preferred because release 0.3.0 can read it, so it needs a lower feature level.
+//! attribute `address` or `unit`. Anything else is written as child elements of `<service>`.
 
 use crate::{
     draft::{Draft, Edited},
@@ -18,7 +17,6 @@ use cman_config::{
     },
     shown,
 };
-use cman_types::FeatureLevel;
 use roxmltree::Node;
 use std::{collections::BTreeSet, net::Ipv6Addr};
 
@@ -72,9 +70,8 @@ impl NewService<'_> {
         }
     }
 
-    /// The value of the attribute `address`, if the addresses fit the short form. Release 0.3.0
-    /// knows neither a prefix (`/`), nor an interface in the address (`@`), nor link-local
-    /// addresses.
+    /// The value of the attribute `address`, if the addresses fit the short form. That form has
+    /// neither a prefix (`/`), nor an interface in the address (`@`), nor link-local addresses.
     fn short_address(&self) -> Option<&str> {
         let [only] = self.addresses else { return None };
         let is_link_local = only.parse().is_ok_and(|ip: Ipv6Addr| ip.is_unicast_link_local());
@@ -96,24 +93,6 @@ impl NewService<'_> {
             children.extend(self.steps.iter().map(step_element));
         }
         children
-    }
-
-    /// The lowest feature level that supports all the given settings.
-    fn level(&self) -> FeatureLevel {
-        let mut level = if self.children().is_empty() {
-            FeatureLevel::SERVICES
-        } else {
-            FeatureLevel::SERVICE_STEPS
-        };
-        for setting in service_settings::ALL {
-            if self.attribute_text(setting).is_some() {
-                level = level.max(setting.level);
-            }
-        }
-        if self.short_step().is_none() {
-            level = self.steps.iter().map(Step::level).fold(level, Ord::max);
-        }
-        level
     }
 }
 
@@ -168,7 +147,6 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
 
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, LIST, element);
-    draft.require_level(root, service.level());
     draft.finish(root)
 }
 
@@ -207,7 +185,6 @@ pub fn change_service(
         draft.unset(element, name);
     }
     draft.insert_all(element, &service.children());
-    draft.require_level(root, service.level());
     draft.finish(root)
 }
 
@@ -294,7 +271,6 @@ pub fn drain_node(file: &EditableFile, name: &str, is_drained: bool) -> Result<E
     let mut draft = Draft::new(file);
     if is_drained {
         draft.set(node, "drained", 1);
-        draft.require_level(root, FeatureLevel::SERVICES);
     } else {
         draft.unset(node, "drained");
     }
@@ -384,9 +360,8 @@ mod tests {
     }
 
     #[test]
-    fn adding_a_service_raises_the_feature_level_and_keeps_its_command_intact() {
-        let Config { feature_level, services, .. } = config(&with_web(&[]));
-        assert_eq!(feature_level, FeatureLevel::SERVICES);
+    fn adding_a_service_keeps_its_command_intact() {
+        let Config { services, .. } = config(&with_web(&[]));
         let check = services[0].check.as_ref().unwrap();
         assert_eq!(check.command.as_deref(), Some("test \"$a\" < b && c"));
     }
@@ -441,7 +416,6 @@ mod tests {
         let port = &service_settings::CHECK_PORT;
         let values = &[(port, Value::Port(80)), (&CHECK_INTERVAL, Value::seconds(9))];
         let both = change(&with_web(&["n2"]), NewService { values, ..web }, &[]).unwrap();
-        assert_eq!(config(&both).feature_level, FeatureLevel::SERVICE_TUNING);
 
         let only_port = change(&both, web, &["check"]).unwrap();
         let check = config(&only_port).services[0].check.clone().unwrap();
@@ -472,7 +446,6 @@ mod tests {
         };
 
         let short = change(&with_web(&[]), &["10.0.0.8"], &["a"]);
-        assert_eq!(config(&short).feature_level, FeatureLevel::SERVICES);
 
         let both = ["10.0.0.8/24", "fe80::1@eth1"];
         let long = change(&short, &both, &["a", "b"]);
@@ -490,11 +463,10 @@ mod tests {
         );
     }
 
-    /// The releases that support only level 2 would ignore these settings (CF-10).
     #[test]
-    fn stop_time_and_check_grace_raise_the_feature_level_to_3() {
+    fn stop_time_and_check_grace_are_written() {
         let steps = &[Step::Unit("app".to_owned())];
-        // Adds a service, and returns the feature level, its stop time and its grace time.
+        // Adds a service, and returns its stop time and its grace time.
         let added = |time| {
             let mut values = vec![(&FENCING, Value::Switch(false)), (&CHECK, Value::Text("true"))];
             values.extend(time);
@@ -503,13 +475,13 @@ mod tests {
             let config = config(&add_service(&file(&with_web(&[]).bytes), &service).unwrap());
             let app = &config.services[1];
             let grace = app.check.as_ref().unwrap().grace;
-            (config.feature_level.0, app.stop_time.as_secs(), grace.as_secs())
+            (app.stop_time.as_secs(), grace.as_secs())
         };
 
         // By default the stop time is 2 s, and the grace time 30 s.
-        assert_eq!(added(None), (2, 2, 30));
-        assert_eq!(added(Some((&STOP_TIME, Value::seconds(15)))), (3, 15, 30));
-        assert_eq!(added(Some((&CHECK_GRACE, Value::seconds(0)))), (3, 2, 0));
+        assert_eq!(added(None), (2, 30));
+        assert_eq!(added(Some((&STOP_TIME, Value::seconds(15)))), (15, 30));
+        assert_eq!(added(Some((&CHECK_GRACE, Value::seconds(0)))), (2, 0));
     }
 
     #[test]

@@ -72,10 +72,9 @@ fn is_excluded(file: &Parsed, service: &ServiceConfig, node: &NodeConfig) -> boo
     service.obstacle(node, &file.fencing).is_some()
 }
 
-/// Returns `None` if the file is invalid, or if its feature level is too low to store the orders.
+/// Returns `None` if the file is invalid.
 fn parse(file: &EditableFile) -> Option<Parsed> {
-    let parsed = cman_config::parse(file.name(), file.bytes()).ok()?;
-    (parsed.config.feature_level >= SPREAD_ORDER.level).then_some(parsed)
+    cman_config::parse(file.name(), file.bytes()).ok()
 }
 
 fn names(file: &Parsed, order: &[NodeId]) -> String {
@@ -84,8 +83,7 @@ fn names(file: &Parsed, order: &[NodeId]) -> String {
 }
 
 /// Completes `change`, which is an edit of `present`. Each service that the edit adds without
-/// naming nodes gets an order, whose home is the node with the fewest services. This never raises
-/// the feature level.
+/// naming nodes gets an order, whose home is the node with the fewest services.
 pub fn spread_new_services(present: &EditableFile, change: Edited) -> Result<Edited, EditError> {
     let file = EditableFile::read(present.name(), &change.bytes)?;
     let Some(parsed) = parse(&file) else { return Ok(change) };
@@ -121,8 +119,7 @@ pub fn spread_new_services(present: &EditableFile, change: Edited) -> Result<Edi
 }
 
 /// Rewrites the orders after services have moved. `homes` gives the new home of each service, and
-/// the standbys are chosen anew. Services that name their nodes are left alone. This never raises
-/// the feature level.
+/// the standbys are chosen anew. Services that name their nodes are left alone.
 pub fn spread_failovers(
     file: &EditableFile,
     homes: &BTreeMap<&str, NodeId>,
@@ -161,16 +158,11 @@ mod tests {
         EditableFile::read("", &edited.unwrap().bytes).unwrap()
     }
 
-    /// A cluster without services, at the feature level that can store orders.
+    /// A cluster without services.
     fn cluster(nodes: usize) -> EditableFile {
-        cluster_at_level(nodes, 4)
-    }
-
-    fn cluster_at_level(nodes: usize, level: u16) -> EditableFile {
         let all = [(1, "n1"), (2, "n2"), (3, "n3"), (4, "n4"), (5, "n5")];
         let text = cman_config::template("alpha", &all[..nodes], None);
-        let file = EditableFile::read("", text.as_bytes()).unwrap();
-        read(crate::require_level(&file, cman_types::FeatureLevel(level)))
+        EditableFile::read("", text.as_bytes()).unwrap()
     }
 
     /// Adds the service `s<number>`, restricted to `nodes` unless that list is empty.
@@ -247,11 +239,5 @@ mod tests {
             assert_eq!(services_per_node(&file, Some(dead)), [5, 5]);
         }
         assert_eq!(read(spread_failovers(&file, &homes)).bytes(), file.bytes());
-    }
-
-    #[test]
-    fn a_cluster_that_may_have_older_releases_gets_no_orders() {
-        // Orders need feature level 4, and this cluster has level 3.
-        assert!(!add(&cluster_at_level(3, 3), 1, &[]).text().contains(SPREAD_ORDER.name));
     }
 }

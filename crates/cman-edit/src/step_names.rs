@@ -15,7 +15,6 @@ use cman_config::{
     Agent, EditableFile, Step,
     agent_parameters::{NAME, default_instance, is_for_cman},
 };
-use cman_types::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The agents among these steps, by their index.
@@ -64,8 +63,8 @@ pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step
 
     let mut steps = new.to_vec();
     for (index, name) in names {
-        // A name that the position gives anyway is not stored, so that the change needs no higher
-        // feature level. But a stored name stays, because removing it would restart the service.
+        // A name that the position gives anyway is not stored. But a stored name stays, because
+        // removing it would restart the service.
         let was_stored = old_agents.values().any(|old| old.value(NAME) == Some(&name));
         let is_needed = was_stored || name != default_instance(service, index);
         if let Some(Step::Agent(agent)) = steps.get_mut(index) {
@@ -165,10 +164,8 @@ pub fn keep_step_names(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), EditError> {
-    // The new file may state too low a feature level, at which its steps would not be parsed.
-    let leveled = crate::keep_level(present, new)?;
     let before = cman_config::parse("", present.bytes());
-    let after = cman_config::parse("", leveled.bytes());
+    let after = cman_config::parse("", new.bytes());
     let (Ok(before), Ok(after)) = (before, after) else { return Ok((new.clone(), Vec::new())) };
 
     let document = new.document()?;
@@ -194,16 +191,6 @@ pub fn keep_step_names(
         }
     }
 
-    // `cman_name` needs a feature level that the file may not have.
-    let has_added_names = !draft.notes.is_empty();
-    if has_added_names {
-        if before.config.feature_level < FeatureLevel::AGENT_EXTENSIONS {
-            draft.require_level(root, FeatureLevel::AGENT_EXTENSIONS);
-        } else if crate::feature_level::level(root) < before.config.feature_level.0.into() {
-            // The level of the cluster does not rise, so this needs no note.
-            draft.set(root, cman_config::LEVEL_ATTRIBUTE, before.config.feature_level);
-        }
-    }
     Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
 }
 
@@ -270,10 +257,10 @@ mod tests {
     /// A step after the agent leaves its position alone. One before it makes `cman_name` necessary
     /// (KP-38).
     #[test]
-    fn a_file_that_inserts_a_step_gets_the_names_and_their_level() {
+    fn a_file_that_inserts_a_step_gets_the_names() {
         let file = |steps: &str| {
             let text = format!(
-                "<cluster name='a' config_version='1' feature_level='3'><clusternodes>
+                "<cluster name='a' config_version='1'><clusternodes>
                  <clusternode name='n1' nodeid='1'><fence><method name='m'><device name='d'/>
                  </method></fence></clusternode></clusternodes><fence_daemon automatic='1'/>
                  <fencedevices><fencedevice name='d' agent='fence_dummy'/></fencedevices>
@@ -288,7 +275,6 @@ mod tests {
         let inserted = file("<unit name='a'/><agent name='lun'/>");
         let (kept, _) = keep_step_names(&old, &inserted).unwrap();
         let config = cman_config::parse("", kept.bytes()).unwrap().config;
-        assert_eq!(config.feature_level, FeatureLevel::AGENT_EXTENSIONS);
         assert_eq!(config.services[0].steps, steps("-, lun cman_name=db-1"));
         assert_eq!(keep_step_names(&kept, &inserted).unwrap().0.bytes(), kept.bytes());
     }

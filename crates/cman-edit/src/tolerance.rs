@@ -7,17 +7,15 @@ use crate::{
     find, watchdog_timeout,
 };
 use cman_config::EditableFile;
-use cman_types::FeatureLevel;
 use core::time::Duration;
 
-/// Sets the tolerance of the cluster, and raises the feature level if necessary. The timeout of the
-/// watchdog follows, unless the user has chosen it.
+/// Sets the tolerance of the cluster. The timeout of the watchdog follows, unless the user has
+/// chosen it.
 pub fn set_tolerance(file: &EditableFile, tolerance: Duration) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
     draft.set(root, "tolerance", tolerance.as_millis());
-    draft.require_level(root, FeatureLevel::TOLERANCE);
 
     if let Some(guard) = find::child(root, "guard") {
         let old_ms = find::number(root, "tolerance").unwrap_or_default();
@@ -32,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn setting_the_tolerance_raises_the_feature_level_and_keeps_the_token_timeout() {
+    fn setting_the_tolerance_keeps_the_token_timeout() {
         let tolerance = Duration::from_millis(2500);
         let default_token_ms = 1800;
         for token_ms in [None, Some(900)] {
@@ -40,10 +38,7 @@ mod tests {
             let file = EditableFile::read("cluster.conf", text.as_bytes()).unwrap();
             let edited = set_tolerance(&file, tolerance).unwrap();
             let config = cman_config::parse("", &edited.bytes).unwrap().config;
-            assert_eq!(
-                (config.tolerance, config.feature_level),
-                (Some(tolerance), FeatureLevel(5))
-            );
+            assert_eq!(config.tolerance, Some(tolerance));
             assert_eq!(config.token, Duration::from_millis(token_ms.unwrap_or(default_token_ms)));
 
             // Setting the same tolerance again changes nothing.

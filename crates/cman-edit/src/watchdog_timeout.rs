@@ -96,7 +96,7 @@ mod tests {
     /// A cluster with the tolerance of `cman init`, and with this `guard` element or none.
     fn cluster(guard: &str) -> EditableFile {
         let text = format!(
-            "<cluster name='a' config_version='1' feature_level='5' tolerance='5000'>{guard}\
+            "<cluster name='a' config_version='1' tolerance='5000'>{guard}\
              <clusternodes><clusternode name='n1' nodeid='1'/></clusternodes></cluster>"
         );
         EditableFile::read("cluster.conf", text.as_bytes()).unwrap()

@@ -12,7 +12,7 @@ use crate::{
     votes::is_two_node,
 };
 use cman_config::{EditableFile, StoreKind, WitnessConfig};
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::NodeId;
 use roxmltree::Node;
 
 /// Adds the witness, or replaces the existing one. Once its trial is over, the witness breaks ties,
@@ -36,13 +36,6 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
-    // The file needs the highest feature level that applies, and the arms are in descending order.
-    let level = match witness.ping {
-        Some(_) => FeatureLevel::WITNESS_PING,
-        None if is_disk => FeatureLevel::DISK_WITNESS,
-        None => FeatureLevel::WITNESS,
-    };
-    draft.require_level(root, level);
 
     if witness.trial.is_none()
         && let Some(cman) = find::child(root, "cman")
@@ -106,10 +99,7 @@ mod tests {
         };
         let file = EditableFile::read("", text.as_bytes()).unwrap();
         let (file, added) = reread(&set_witness(&file, &witness).unwrap());
-        assert_eq!(
-            (added.witness, added.feature_level),
-            (Some(witness), FeatureLevel::DISK_WITNESS)
-        );
+        assert_eq!(added.witness, Some(witness));
 
         // The replacement of n1 gets id 3, and n4 gets id 4. The slot of the removed n2 stays.
         let (file, _) =
@@ -155,7 +145,7 @@ mod tests {
         assert_eq!(added.voting_witness(), Some(&witness));
 
         let (file, removed) = reread(&remove_witness(&file).unwrap());
-        assert_eq!((removed.witness, removed.feature_level), (None, FeatureLevel::WITNESS));
+        assert_eq!(removed.witness, None);
         assert!(!cman_config::has_secrets(file.bytes()));
     }
 }

@@ -18,11 +18,6 @@ use serde::{Deserialize, Serialize};
 pub const FENCES_ON_REQUEST: &str =
     "lost nodes are fenced on request only; see fence_daemon in cluster.conf(5)";
 
-/// The note for a cluster whose services need fencing, but whose feature level is too low for the
-/// state of fencing to be stored on disk (FR-16).
-pub const LEVEL_NOTE: &str =
-    "run `cman config level 3` when all nodes are upgraded, so that restarts forget no fencing";
-
 /// The note while the cluster's key is being rotated, until all nodes have the new key.
 pub const EARLIER_KEY_NOTE: &str =
     "an earlier cluster key is still accepted, until all nodes are members at the same time";

@@ -121,7 +121,7 @@ fn safeguards(Parsed { config, fencing, .. }: &Parsed) -> Safeguards {
 mod tests {
     use super::*;
 
-    const PAIR: &str = r#"<cluster name="a" config_version="1" feature_level="3">
+    const PAIR: &str = r#"<cluster name="a" config_version="1">
 <totem token="1800"/><witness url="s3://b/a" id="w" credentials="old"/>
 <clusternodes><clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/></clusternodes>
 <services><service name="web" unit="a.service" fencing="off"/></services></cluster>"#;

@@ -15,8 +15,7 @@ pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
     // The id is what is being computed, and the digest of the rules does not depend on it.
     let placeholder_id = ConfigId { version, hash: 0 };
-    let rules =
-        cluster_config(parsed, placeholder_id, None).rules_digest(parsed.config.feature_level.0);
+    let rules = cluster_config(parsed, placeholder_id, None).rules_digest(parsed.stated_level);
 
     let key = key_check.unwrap_or("");
     let bytes = [&parsed.content_hash.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();
@@ -42,7 +41,7 @@ mod tests {
         )
     }
 
-    /// If these values changed, this release could not form a cluster with release 0.2.0 (CF-08).
+    /// If these values changed, the ids that nodes have stored would be wrong (CF-08).
     #[test]
     fn the_id_of_a_configuration_never_changes() {
         assert_eq!(identity(&plain(), None), ConfigId { version: 4, hash: 0xda7b_badb_65f7_b8f1 });
@@ -58,11 +57,21 @@ mod tests {
             include_str!("../../../testing/releases/0.2.0/configuration-ids.txt"),
             include_str!("../../../testing/releases/0.6.0/configuration-ids.txt"),
         );
-        let lines = stored.lines().filter(|line| !line.starts_with('#'));
+        let (invalid, lines): (Vec<_>, Vec<_>) = stored
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .partition(|line| line.contains("<witness votes="));
         let (hashes, texts): (Vec<_>, Vec<_>) =
-            lines.map(|line| line.split_once(' ').unwrap()).unzip();
+            lines.iter().map(|line| line.split_once(' ').unwrap()).unzip();
         let hash = |text: &&str| format!("{:016x}", identity(&parse(text), None).hash);
         assert_eq!(texts.iter().map(hash).collect::<Vec<_>>(), hashes);
+
+        // One file has a witness without a URL. Release 0.2.0 ignored that element, but every
+        // setting has an effect, so the file is refused.
+        let [invalid] = invalid[..] else { panic!("{invalid:?}") };
+        let (_hash, text) = invalid.split_once(' ').unwrap();
+        let refusal = cman_config::parse("cluster.conf", text.as_bytes()).unwrap_err().to_string();
+        assert!(refusal.contains("witness") && refusal.contains("url"), "{refusal}");
     }
 
     /// Two releases with different default timeouts must not form a cluster (CF-08).

@@ -83,7 +83,7 @@ mod tests {
 
     /// Like [`proposals`], where `wall` maps the elapsed seconds to the time on the wall clock.
     fn proposals_with_clock(status: &Status, wall: fn(u64) -> u64) -> Vec<u64> {
-        let text = "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
+        let text = "<cluster name='a' config_version='1'><clusternodes>\
                     <clusternode name='n1' nodeid='1'/></clusternodes>\
                     <maintenance until='1970-01-01T00:00:10Z' services='*'/></cluster>";
         let config = cman_config::parse("", text.as_bytes()).unwrap().config;

@@ -11,7 +11,7 @@ use cman_client::ipc::{
     nodes::NodeState,
     problems::{Problem, ProblemCode},
     services::{ServiceState, ServiceStatus},
-    status::{FENCES_ON_REQUEST, Flag, GUARD_NOTE, LEVEL_NOTE, RESET_ALARM},
+    status::{FENCES_ON_REQUEST, Flag, GUARD_NOTE, RESET_ALARM},
 };
 use cman_types::text;
 
@@ -25,11 +25,6 @@ pub fn with_names(text: &str, nodes: &[NodeStatus]) -> String {
 #[must_use]
 pub fn is_about_fencing(note: &str) -> bool {
     note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)
-}
-
-/// The note that advises a higher feature level.
-pub(crate) fn level_note(status: &StatusReply) -> Option<&String> {
-    status.daemon.notes.iter().find(|note| *note == LEVEL_NOTE)
 }
 
 /// Derives the *diagnosis*, which an older daemon cannot send: the problems with their codes, and

@@ -4,7 +4,7 @@
 //! problems, the nodes, background notes, and the last events. On a terminal, the text is cut to
 //! fit one screen. In a file or pipe it is complete, and long lines are wrapped.
 
-use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time, wrap::wrap};
+use crate::{Health, Overview, json::ArbiterRow, services, time, wrap::wrap};
 use cman_client::ipc::{
     NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState,
     status::EARLIER_KEY_NOTE,
@@ -141,8 +141,7 @@ fn add_paragraph(lines: &mut Vec<String>, paragraph: Vec<String>) {
     }
 }
 
-/// The programs that use the cluster, the advice about its feature level, and the state of its
-/// encryption key.
+/// The programs that use the cluster, and the state of its encryption key.
 fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(groups) = overview.groups().filter(|groups| !groups.is_empty()) {
@@ -150,9 +149,6 @@ fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     }
     if terminal.is_none() {
         lines.extend(services_line(overview));
-    }
-    if let Some(note) = older_daemons::level_note(&overview.status) {
-        lines.extend(fit(&format!("Note: {note}"), terminal, INDENT));
     }
     if overview.status.daemon.notes.iter().any(|note| note == EARLIER_KEY_NOTE) {
         lines.extend(fit(&format!("Note: {EARLIER_KEY_NOTE}"), terminal, INDENT));

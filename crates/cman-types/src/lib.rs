@@ -19,7 +19,6 @@
 //! | [`holder_state`] | the state of a service on the node that runs it |
 //! | [`replacement`] | how a machine finds out that its work has been taken over |
 //! | [`config_id`] | the identity of a configuration |
-//! | [`feature_level`] | which features a cluster may use |
 //! | [`vote_state`] | the changes of votes that members store |
 //! | [`majority`] | a rule for counting votes |
 //! | [`vote_text`] | the vote state as text |
@@ -42,7 +41,6 @@
 pub mod address;
 pub mod barrier;
 pub mod config_id;
-pub mod feature_level;
 pub mod group;
 pub mod hash;
 pub mod holder_state;
@@ -70,7 +68,6 @@ pub mod witness;
 
 pub use barrier::BarrierName;
 pub use config_id::ConfigId;
-pub use feature_level::FeatureLevel;
 pub use group::{GroupName, Process};
 pub use majority::Majority;
 pub use node::{Incarnation, Member, MemberId, NodeId, Salt};

@@ -14,8 +14,8 @@ pub struct Timeouts {
     pub token: Duration,
     /// The tolerance outside a maintenance.
     pub tolerance: Duration,
-    /// The token timeout during the current maintenance. Below feature level 5, a cluster has no
-    /// tolerance, so a maintenance uses this setting instead of `maintenance_tolerance`.
+    /// The token timeout during the current maintenance. A file may have this setting
+    /// instead of `maintenance_tolerance`.
     pub maintenance_token: Duration,
     /// The tolerance during the current maintenance.
     pub maintenance_tolerance: Duration,

@@ -20,9 +20,7 @@ const ADDRESS: &str = "10.77.0.254";
 /// Adds the service to the file of a new cluster. It begins on the first node.
 pub(crate) fn configured(conf: &str) -> String {
     let service = format!("<service name=\"{NAME}\" address=\"{ADDRESS}\" nodes=\"n1,*\"/>");
-    let level = cman_types::FeatureLevel::HIGHEST.0;
-    conf.replacen("<cluster ", &format!("<cluster feature_level=\"{level}\" "), 1)
-        .replace("</cluster>", &format!("  <services>\n    {service}\n  </services>\n</cluster>"))
+    conf.replace("</cluster>", &format!("  <services>\n    {service}\n  </services>\n</cluster>"))
 }
 
 /// The keepers by the numbers of their nodes. They end when this is dropped.

@@ -78,16 +78,13 @@ fn carry_over(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), Failure> {
-    // A file that was written for an older feature level cannot know the newer settings, so it must
-    // not remove them.
-    let written_for = cman_edit::level_written_for(new)?;
     let (new, id_notes) = fill_in_generated(present, new)?;
-    let (new, setting_notes) = cman_edit::keep_later_settings(present, &new, written_for)?;
+    let new = cman_edit::keep_derived_values(present, &new)?;
     let (new, state_notes) = cman_edit::keep_maintenance(present, &new)?;
     // The steps of a service are its mounts, units and so on. Those that exist already keep their
     // names.
     let (new, step_notes) = cman_edit::keep_step_names(present, &new)?;
-    Ok((new, [id_notes, setting_notes, state_notes, step_notes].concat()))
+    Ok((new, [id_notes, state_notes, step_notes].concat()))
 }
 
 /// The warnings that the change would print if it were made.

@@ -4,14 +4,13 @@ use crate::{
     config::{check, files, options::Create},
     ui::{Answer, json::Schema},
 };
-use cman_config::{LEVEL_ATTRIBUTE, Severity, escape};
+use cman_config::{Severity, escape};
 use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};
 use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
 };
 use cman_tool_support::Failure;
-use cman_types::FeatureLevel;
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Write, fs, io::ErrorKind, net::IpAddr, time::Duration};
 
@@ -91,13 +90,8 @@ fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
 /// The text of the file. `addresses` has the addresses to write, by the names of the nodes.
 pub(crate) fn text(args: &Create, addresses: &BTreeMap<String, IpAddr>) -> String {
     let name = escape(&args.name);
-    let level = match args.feature_level {
-        // A file without the attribute has the first level.
-        FeatureLevel::BASE => String::new(),
-        level => format!(" {LEVEL_ATTRIBUTE}=\"{level}\""),
-    };
     let tolerance = args.tolerance.map(|time| format!(" tolerance=\"{}\"", time.as_millis()));
-    let attributes = format!("config_version=\"1\"{level}{}", tolerance.unwrap_or_default());
+    let attributes = format!("config_version=\"1\"{}", tolerance.unwrap_or_default());
     let mut text = format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" {attributes}>\n");
 
     if args.two_node {

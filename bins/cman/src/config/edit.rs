@@ -221,28 +221,18 @@ struct Updated {
 /// After a failure, nothing has changed.
 pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> {
     let new = files::editable(file)?;
-    let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
+    let parsed = cman_config::parse(new.name(), new.bytes())?;
+    let version = parsed.config.config_version;
     let old = match cluster.configuration() {
         Err(_) if !cluster.file().exists() => None,
         found => Some(found?.config),
     };
 
-    // A file that was written for an older feature level must neither lower the level, nor remove
-    // the newer settings.
     let (new, notes) = match &old {
-        Some(old) => {
-            let written_for = cman_edit::level_written_for(&new)?;
-            let (new, setting_notes) = cman_edit::keep_later_settings(old, &new, written_for)?;
-            let (new, step_notes) =
-                cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?;
-            (new, [setting_notes, step_notes].concat())
-        }
+        Some(old) => cman_edit::keep_step_names(old, &cman_edit::keep_derived_values(old, &new)?)?,
         None => (new, Vec::new()),
     };
 
-    // The file is parsed again, because a higher feature level can bring settings into effect that
-    // were ignored the first time.
-    let parsed = cman_config::parse(new.name(), new.bytes())?;
     shell_commands::refuse_new_mistakes(old.as_ref(), &parsed.config)?;
     let old = old.as_ref().map(EditableFile::bytes);
     let present = old.map_or(NO_VERSION, version_of);

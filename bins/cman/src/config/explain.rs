@@ -261,7 +261,7 @@ mod tests {
     /// which n2 is drained (takes no services). Returns the summary followed by the answer, and the
     /// JSON.
     fn explain_without(node: &str) -> (String, serde_json::Value) {
-        let text = "<cluster name='a' config_version='1' feature_level='2'><clusternodes>
+        let text = "<cluster name='a' config_version='1'><clusternodes>
             <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2' drained='1'/>
             <clusternode name='n3' nodeid='3'/></clusternodes>
             <services><service name='web' address='10.0.0.9' nodes='n1,n2'/></services></cluster>";

@@ -15,7 +15,6 @@ use crate::config::{
 use cman_config::{Config, GuardConfig, Parsed, shown};
 use cman_failover_plan::TakeoverTimes;
 use cman_quorum::guard::Guard;
-use cman_types::FeatureLevel;
 use core::time::Duration;
 use serde::Serialize;
 
@@ -136,8 +135,7 @@ fn service_waits(parsed: &Parsed, times: &TakeoverTimes) -> Vec<String> {
         let agent = agent_clause(parsed);
         lines.push(format!("if a node is missing at startup, services wait for {wait}{agent}"));
         // The wait differs if the members remember across a restart what has become of the node.
-        if parsed.config.feature_level >= FeatureLevel::STORED_FENCING && !parsed.config.has_quorumd
-        {
+        if !parsed.config.has_quorumd {
             let wait = seconds(times.after_restart);
             lines.push(format!("if that node had left or was fenced, they wait for up to {wait}"));
         }

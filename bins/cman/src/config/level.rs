@@ -1,13 +1,8 @@
-//! `cman config level`: shows or raises the *feature level*, which is the number in the
-//! configuration that says which features the cluster may use. All nodes must support that level.
+//! `cman config level`, which scripts run to ask for features or to turn them on. Every cluster has
+//! all features, so the answer is always the highest level, and there is nothing to change.
 
-use crate::{
-    config::{change, files, options::Files},
-    submit::Cluster,
-    ui::{Answer, json::Schema},
-};
-use cman_tool_support::Failure;
-use cman_types::FeatureLevel;
+use crate::ui::{Answer, json::Schema};
+use cman_config::LEVEL_MAX;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -17,28 +12,7 @@ struct Level {
     highest: u16,
 }
 
-/// Prints the feature level of the cluster.
-pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
-    let level = present_level(cluster)?;
-    let highest = FeatureLevel::HIGHEST.0;
-    let json = Level { schema: Schema, feature_level: level.0, highest };
-    Ok(Answer::new(format!("{level}\n"), json))
-}
-
-/// Raises the feature level of the cluster, unless it is high enough (CF-10).
-pub(crate) fn raise(cluster: &Cluster, level: FeatureLevel) -> Result<Answer, Failure> {
-    let mut answer =
-        change::run(cluster, &Files::default(), |file| cman_edit::require_level(file, level))?;
-    if let Ok(present) = present_level(cluster)
-        && present > level
-    {
-        answer
-            .messages
-            .push(format!("The feature level stays at {present}: it cannot be lowered."));
-    }
-    Ok(answer)
-}
-
-fn present_level(cluster: &Cluster) -> Result<FeatureLevel, Failure> {
-    Ok(files::parse_present(cluster)?.config.feature_level)
+pub(crate) fn show() -> Answer {
+    let json = Level { schema: Schema, feature_level: LEVEL_MAX, highest: LEVEL_MAX };
+    Answer::new(format!("{LEVEL_MAX}\n"), json)
 }

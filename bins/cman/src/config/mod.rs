@@ -13,7 +13,7 @@
 //! | [`obeyed_files`] | files that root runs or trusts, and that another user can change |
 //! | [`edit`] | changes the configuration in an editor, or replaces it with a newer version |
 //! | [`apply`] | makes the configuration match a file |
-//! | [`level`] | shows and raises the feature level |
+//! | [`level`] | the constant answer of `cman config level` |
 //! | [`show`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`explain_question`] | which failures the cluster survives |

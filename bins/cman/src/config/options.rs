@@ -2,7 +2,6 @@
 //! both have such commands, and share the Clap definitions where their options are the same.
 
 use clap::Args;
-use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
 /// Where a command reads the configuration that it changes, and where it writes the result. By
@@ -28,7 +27,6 @@ pub(crate) struct Create {
     pub(crate) two_node: bool,
     /// The nodes that only vote, and run no services.
     pub(crate) votes_only: Vec<String>,
-    pub(crate) feature_level: FeatureLevel,
     /// How long an interruption is tolerated.
     pub(crate) tolerance: Option<Duration>,
     pub(crate) file: PathBuf,

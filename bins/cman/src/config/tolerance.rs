@@ -223,7 +223,7 @@ mod tests {
         };
         let nodes: String = (1..=nodes).map(node).collect();
         let text = format!(
-            "<cluster name='a' config_version='1' feature_level='5' tolerance='{tolerance_ms}'>\
+            "<cluster name='a' config_version='1' tolerance='{tolerance_ms}'>\
              <clusternodes>{nodes}</clusternodes><fence_daemon automatic='1'/><guard/>{elements}\
              <fencedevices><fencedevice name='guard' agent='fence_cman'/></fencedevices></cluster>"
         );

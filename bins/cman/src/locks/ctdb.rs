@@ -9,10 +9,7 @@ use super::{
     held_lock::{HeldLock, Miss},
     run::describe_hindrance,
 };
-use crate::{
-    submit::Cluster,
-    ui::{Common, output},
-};
+use crate::ui::{Common, output};
 use cman_client::{
     connection::REPLY_TIMEOUT,
     locks::{Hindrance, LockName, LockTerms},
@@ -29,12 +26,8 @@ const BUSY: &str = "1";
 const ERROR: &str = "3";
 
 /// Tries to get the lock, answers CTDB, and holds the lock until it is lost or CTDB releases it.
-pub(crate) fn run(
-    common: &Common,
-    cluster: impl Fn() -> Cluster,
-    name: &LockName,
-) -> Result<(), Failure> {
-    match obtain(common, cluster, name) {
+pub(crate) fn run(common: &Common, name: &LockName) -> Result<(), Failure> {
+    match obtain(common, name) {
         Ok(Ok(lock)) => hold(lock, name),
         Ok(Err(hindrance)) => {
             // It is normal that another node holds the lock. Only other reasons are worth logging.
@@ -54,11 +47,7 @@ pub(crate) fn run(
 }
 
 /// Tries to get the lock without waiting for it. A [`Hindrance`] tells why it is not available.
-fn obtain(
-    common: &Common,
-    cluster: impl Fn() -> Cluster,
-    name: &LockName,
-) -> Result<Result<HeldLock, Hindrance>, Failure> {
+fn obtain(common: &Common, name: &LockName) -> Result<Result<HeldLock, Hindrance>, Failure> {
     // The lock must not outlive CTDB, so the kernel is asked for a signal when the parent ends. If
     // the parent has changed by then, CTDB has ended too early for that signal. If CTDB has ended
     // even before the first `getppid`, that goes unnoticed here, but then writing the answer fails.
@@ -73,13 +62,7 @@ fn obtain(
     let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
     // Unlike a command of `cman run`, CTDB may take its lock on a drained node.
     let admission = None;
-    match HeldLock::obtain(
-        &common.run_dir,
-        cluster,
-        &terms,
-        admission,
-        clock::now() + REPLY_TIMEOUT,
-    )? {
+    match HeldLock::obtain(&common.run_dir, &terms, admission, clock::now() + REPLY_TIMEOUT)? {
         Ok(lock) => Ok(Ok(lock)),
         Err(Miss::Busy(hindrance)) => Ok(Err(hindrance)),
         Err(_) => Err(Failure::new("The cluster daemon did not answer.", "Its log says why.")),

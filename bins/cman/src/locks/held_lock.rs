@@ -14,11 +14,10 @@ use super::{
     admission::{self, Admission},
     cannot, wait_for,
 };
-use crate::{config::level, submit::Cluster, ui::output};
+use crate::ui::output;
 use cman_client::{
     Error, LockSession, Socket,
     connection::REPLY_TIMEOUT,
-    ipc::ErrorCode,
     locks::{Grant, Hindrance, LockChange, LockEnd, LockTerms, RequestId, STOP_TIME},
 };
 use cman_io::{
@@ -28,7 +27,7 @@ use cman_io::{
     signal_queue::{self, SignalQueue},
 };
 use cman_tool_support::Failure;
-use cman_types::{FeatureLevel, Instant};
+use cman_types::Instant;
 use rustix::process::{Signal, getpid, kill_process};
 use std::{
     os::fd::{AsFd, BorrowedFd},
@@ -96,12 +95,10 @@ struct Request {
 }
 
 impl HeldLock {
-    /// Waits for the lock until `deadline`. The cluster's configuration has a *feature level*,
-    /// which says which features may be used. If it is too low for locks, this raises it and tries
-    /// again.
+    /// Waits for the lock until `deadline`. The request is repeated if a signal or an outdated
+    /// grant ends the wait. A [`Miss`] is an ordinary reason why the lock was not obtained.
     pub(super) fn obtain(
         run_dir: &Path,
-        cluster: impl Fn() -> Cluster,
         terms: &LockTerms,
         mut admission: Option<Admission<'_>>,
         deadline: Instant,
@@ -109,63 +106,31 @@ impl HeldLock {
         // A process that waits for swap may be too late to postpone its kill timer.
         let _fails_without_privilege = sched::lock_memory();
 
-        let is_level_too_low = |error: &Error| error.code() == Some(ErrorCode::Unsupported);
-        match Self::request_until_answered(run_dir, terms, &mut admission, deadline)? {
-            Err(error) if is_level_too_low(&error) => {}
-            result => return Ok(result?),
-        }
-
-        let raised = level::raise(&cluster(), FeatureLevel::LOCKS);
-        for message in raised.iter().flat_map(|answer| &answer.messages) {
-            output::remark(message);
-        }
-
-        // Try again even if raising the level has failed, because another node may have raised it.
-        match (Self::request_until_answered(run_dir, terms, &mut admission, deadline)?, raised) {
-            (Err(error), Err(failure)) if is_level_too_low(&error) => {
-                let sentence = format!("Locks need feature level 2: {}", failure.sentence);
-                Err(Failure { sentence, ..failure })
-            }
-            (result, _) => Ok(result?),
-        }
-    }
-
-    /// Requests the lock, and repeats the request if a signal or an outdated grant ends the wait.
-    ///
-    /// The outer `Result` has the failures to send a request. The middle one has the daemon's
-    /// errors about the request, in which the caller can recognize a feature level that is too low.
-    /// The inner one has the lock, or the ordinary reason why it was not obtained.
-    fn request_until_answered(
-        run_dir: &Path,
-        terms: &LockTerms,
-        admission: &mut Option<Admission<'_>>,
-        deadline: Instant,
-    ) -> Result<Result<Result<Self, Miss>, Error>, Failure> {
         loop {
             let reply_timeout = deadline.since(clock::now()).clamp(STOP_TIME, REPLY_TIMEOUT);
             // A drained node must not request the lock at all. If it held it even briefly, a `cman
             // run --try` on another node could give up, and the job would run nowhere.
-            if let Some(admission) = admission
+            if let Some(admission) = &mut admission
                 && let Some(node) = admission.drained_node(reply_timeout)?
             {
-                return Ok(Ok(Err(Miss::Drained(node))));
+                return Ok(Err(Miss::Drained(node)));
             }
 
             let mut request = Request::send(run_dir, terms, reply_timeout)?;
             let answer = request.admitted_answer(admission.as_mut(), deadline);
             if let Ok(Answer::Granted(grant, held_at)) = answer {
-                return Ok(Ok(Ok(Self { request, grant, held_at, end: None })));
+                return Ok(Ok(Self { request, grant, held_at, end: None }));
             }
 
             request.release();
             signal_queue::unblock_all();
             match answer {
-                Ok(Answer::Missed(miss)) => return Ok(Ok(Err(miss))),
+                Ok(Answer::Missed(miss)) => return Ok(Err(miss)),
                 // The request is withdrawn, so the signal may now have its default effect.
                 Ok(Answer::Signal(signal)) => drop(kill_process(getpid(), signal)),
                 Ok(Answer::Granted(..) | Answer::Outdated) => {}
-                Err(Error::Closed) => return Ok(Ok(Err(Miss::Closed))),
-                Err(error) => return Ok(Err(error)),
+                Err(Error::Closed) => return Ok(Err(Miss::Closed)),
+                Err(error) => return Err(error.into()),
             }
         }
     }

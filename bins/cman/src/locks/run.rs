@@ -17,10 +17,7 @@ use super::{
     parse_name,
     supervisor::{self, Ending},
 };
-use crate::{
-    submit::Cluster,
-    ui::{Common, duration, output},
-};
+use crate::ui::{Common, duration, output};
 use clap::Args;
 use cman_client::{
     connection::REPLY_TIMEOUT,
@@ -84,21 +81,17 @@ fn parse_time(text: &str) -> Result<Duration, String> {
 }
 
 impl Run {
-    pub(crate) fn run(
-        &self,
-        common: &Common,
-        cluster: impl Fn() -> Cluster,
-    ) -> Result<(), Failure> {
+    pub(crate) fn run(&self, common: &Common) -> Result<(), Failure> {
         // The timer cannot kill process 1 of a container, so a child has to hold the lock there.
         let status = if getpid().is_init() {
             supervisor::repeat_as_child()?
         } else {
-            self.run_locked(self.obtain(common, cluster)?)?
+            self.run_locked(self.obtain(common)?)?
         };
         if status == 0 { Ok(()) } else { Err(Failure::silent(status)) }
     }
 
-    fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<HeldLock, Failure> {
+    fn obtain(&self, common: &Common) -> Result<HeldLock, Failure> {
         // A try does not wait for the lock, but still needs a limit for the daemon's reply.
         let limit = self.timeout.filter(|timeout| !timeout.is_zero());
         let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
@@ -114,7 +107,7 @@ impl Run {
         let name = &self.name;
         let reason = loop {
             let admission = Some(Admission::new(&common.run_dir));
-            match HeldLock::obtain(&common.run_dir, &cluster, &terms, admission, deadline)? {
+            match HeldLock::obtain(&common.run_dir, &terms, admission, deadline)? {
                 Ok(lock) => return Ok(lock),
                 Err(Miss::Busy(why)) if !self.is_try => {
                     output::remark(&format!(

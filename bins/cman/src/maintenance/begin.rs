@@ -29,7 +29,7 @@ use cman_config::{Covered, Maintenance, Parsed};
 use cman_io::clock;
 use cman_overview::{json::MaintenanceJson, services::ServiceRow, time};
 use cman_tool_support::Failure;
-use cman_types::{FeatureLevel, Span};
+use cman_types::Span;
 use cman_verdict::words::{listed, name};
 use serde::Serialize;
 use std::{
@@ -85,19 +85,18 @@ impl Begin {
         let mut daemon = common.connect_admin()?;
         let mut planned = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let present = planned.config.maintenance.take();
-        let level = planned.config.feature_level;
         let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
 
         // Without options, the command assumes work on the network, which slows every failover
         // down. A person is told that price first, and has to confirm.
         if present.is_none() && !is_alone && self.is_unspecified_at_terminal(common) {
-            planned.config.maintenance = Some(self.maintenance(None, is_alone, level));
+            planned.config.maintenance = Some(self.maintenance(None, is_alone));
             let earlier_leases = Duration::ZERO;
             confirm(&kinds_of_work(&FailoverTimes::of(&planned, earlier_leases)))?;
         }
 
         // The end is computed anew, because the operator may have taken a while to confirm.
-        let wanted = self.maintenance(present, is_alone, level);
+        let wanted = self.maintenance(present, is_alone);
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
@@ -129,12 +128,7 @@ impl Begin {
 
     /// Builds the maintenance that the options ask for (MT-07). `present` is the one in force, and
     /// `is_alone` says that this node needs no network to keep its quorum.
-    fn maintenance(
-        &self,
-        present: Option<Maintenance>,
-        is_alone: bool,
-        level: FeatureLevel,
-    ) -> Maintenance {
+    fn maintenance(&self, present: Option<Maintenance>, is_alone: bool) -> Maintenance {
         let mut names = self.services.clone();
         names.sort();
         names.dedup();
@@ -161,8 +155,8 @@ impl Begin {
         let needs_default =
             wanted.services == Covered::All && wanted.outage().is_none() && !is_alone;
         match self.outage {
-            Some(outage) => wanted.with_outage(outage, level),
-            None if needs_default => wanted.with_outage(DEFAULT_OUTAGE, level),
+            Some(outage) => wanted.with_outage(outage),
+            None if needs_default => wanted.with_outage(DEFAULT_OUTAGE),
             None => wanted,
         }
     }

@@ -192,7 +192,7 @@ mod tests {
     fn advice_that_is_followed_is_left_out() {
         let advised = |attributes: &str| {
             let text = format!(
-                "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
+                "<cluster name='a' config_version='1'><clusternodes>\
                  <clusternode name='n1' nodeid='1'/></clusternodes><services>\
                  <service name='a' unit='a' fencing='off' {attributes}/></services></cluster>"
             );

@@ -15,7 +15,7 @@ use crate::{
     ui::Answer,
 };
 use cman_client::Connection;
-use cman_config::{Config, service_settings::SPREAD_ORDER};
+use cman_config::Config;
 use cman_service::balance::{Running, balance};
 use cman_tool_support::Failure;
 use serde::Serialize;
@@ -76,7 +76,6 @@ impl Services<'_> {
         if has_new_orders && !is_dry_run {
             change::run(&self.cluster, &Files::default(), store_orders)?;
         }
-        self.tell(level_note(&config));
 
         let shares = config.working_nodes().map(|node| {
             let count = targets.values().filter(|&&target| target == node.id).count();
@@ -121,18 +120,4 @@ impl Services<'_> {
         }
         running
     }
-}
-
-/// Returns advice if the cluster's *feature level*, which says which features it may use, is too
-/// low for spread orders, and it has several services that would use them.
-pub(super) fn level_note(config: &Config) -> Option<String> {
-    let level = SPREAD_ORDER.level;
-    let without_nodes = config.services.iter().filter(|service| service.nodes.is_empty()).count();
-    (config.feature_level < level && without_nodes > 1).then(|| {
-        format!(
-            "New services and failovers are spread over the nodes from feature level {level} on. \
-             Once all nodes are upgraded, run `cman config level {level}` and `cman service \
-             rebalance`."
-        )
-    })
 }

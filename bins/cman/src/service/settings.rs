@@ -12,8 +12,7 @@
 //! If no daemon runs on this machine, they only check the options and edit the file.
 
 use super::{
-    Goal, Services, composition, find, free_address, listing::Snapshot, rebalance, step_options,
-    undo,
+    Goal, Services, composition, find, free_address, listing::Snapshot, step_options, undo,
 };
 use crate::{
     config::{
@@ -24,14 +23,13 @@ use crate::{
 };
 use cman_config::{
     Config, Parsed, ServiceConfig, Step,
-    agent_parameters::NAME,
     combinations::FenceKind,
     service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::{Work, inquiry::Question};
 use cman_tool_support::Failure;
-use cman_types::{FeatureLevel, holder_state::HolderState};
+use cman_types::holder_state::HolderState;
 use std::net::IpAddr;
 
 impl Services<'_> {
@@ -66,7 +64,6 @@ impl Services<'_> {
         let file = self.cluster.configuration()?.config;
         let parsed = cman_config::parse(file.name(), file.bytes())?;
         self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
-        self.tell(rebalance::level_note(&parsed.config));
         self.conclude_start(self.tell_units(answer, service.name)?, service.name)
             .map_err(|failure| self.remove_if_steps_failed(service.name, failure))
     }
@@ -162,8 +159,7 @@ impl Services<'_> {
         free_address::check(&mut daemon, new)?;
         self.try_change(old, new, &next, &before)?;
 
-        let answer =
-            self.change(edit).map_err(|failure| explain_instance_names(failure, new, &config))?;
+        let answer = self.change(edit)?;
         self.follow_change(answer, name, &config, &before).map_err(|failure| {
             let has_failed =
                 old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
@@ -289,23 +285,6 @@ fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
 }
 
-/// Adds advice to a refused change that gives an OCF agent an explicit instance name. cman adds
-/// such a name by itself when an agent changes its position among the steps (KP-38). But the name
-/// needs a higher *feature level*, the number that says which features the cluster may use, and
-/// that may be the reason for the refusal. `present` is the configuration in force.
-fn explain_instance_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
-    let is_named = |step: &Step| step.agent().is_some_and(|agent| agent.value(NAME).is_some());
-    if present.feature_level >= FeatureLevel::AGENT_EXTENSIONS || !new.steps.iter().any(is_named) {
-        return failure;
-    }
-    failure.then(&format!(
-        "An agent keeps its instance name at another position only with feature level 4. Until \
-         then, leave each agent at its position, or rename it: give it {NAME}={}-N, where N is its \
-         new position.",
-        new.name
-    ))
-}
-
 /// Replaces aliases of systemd units with their real names.
 fn with_real_names(steps: &[Step]) -> Vec<Step> {
     let real = |step: &Step| step.unit().and_then(composition::real_name).map(Step::Unit);
@@ -373,7 +352,7 @@ fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> 
 }
 
 /// Refuses an option that would have no effect, because the service lacks a setting that it depends
-/// on. Storing it might raise the cluster's feature level for nothing.
+/// on.
 fn refuse_unused(
     given: &NewService<'_>,
     old: Option<&ServiceConfig>,

@@ -21,7 +21,7 @@ use cman_service::{
     steps::{StepList, Trial},
 };
 use cman_tool_support::Failure;
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::NodeId;
 
 /// The nodes that could get a service now: the members for which it is meant, unless the operator
 /// has drained them of all work.
@@ -101,18 +101,8 @@ impl Services<'_> {
             present_nodes(service, config, snapshot)
         };
         let question = Question::Steps(Trial { has_new_copy, ..trial });
-        let mut answers = inquiry::ask(self.common, &nodes, &question)?;
+        let answers = inquiry::ask(self.common, &nodes, &question)?;
 
-        let is_refused = nodes.iter().any(|&node| inquiry::obstacle(&answers, node).is_some());
-        // The keepers of releases 0.3.0 and 0.4.0 ignore questions while the configuration has
-        // feature level 1. If that may be why answers are missing, raise the level and ask again.
-        if !is_refused
-            && answers.len() < nodes.len()
-            && self.configuration()?.feature_level < FeatureLevel::SERVICES
-        {
-            self.change(|file| cman_edit::require_level(file, FeatureLevel::SERVICES))?;
-            answers = inquiry::ask(self.common, &nodes, &question)?;
-        }
         if let Some(silent) = nodes.iter().find(|node| has_new_copy && !answers.contains_key(node))
         {
             let node = snapshot.name(*silent);

@@ -168,7 +168,7 @@ mod tests {
         // by its name.
         let version = |word: &str| {
             let text = format!(
-                "<cluster name='a' config_version='1' feature_level='4'><clusternodes>
+                "<cluster name='a' config_version='1'><clusternodes>
                  <clusternode name='n1' nodeid='1'><fence><method name='m'><device name='d'/>
                  </method></fence></clusternode></clusternodes><fence_daemon automatic='1'/>
                  <fencedevices><fencedevice name='d' agent='fence_dummy'/></fencedevices>

@@ -234,7 +234,6 @@ mod tests {
     use super::*;
     use clap::{Arg, Command, CommandFactory};
     use cman_config::service_settings::{self, Kind, Value};
-    use cman_types::FeatureLevel;
 
     const MANUAL: &str = include_str!("../../../../docs/manual/cman.8.md");
 
@@ -341,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_the_default_and_the_level_of_every_setting() {
+    fn the_manual_has_the_default_of_every_setting() {
         for setting in service_settings::ALL {
             let Some(option) = setting.option else { continue };
             let name = option.name;
@@ -359,14 +358,6 @@ mod tests {
             if let Some(default) = default {
                 assert!(states_default(&text, &default), "--{name} is {default}: {text}");
             }
-
-            // A setting can be used only from a certain feature level of the cluster. The manual
-            // says once that all services need `FeatureLevel::SERVICES`, and repeats only higher
-            // levels.
-            let level = (setting.level > FeatureLevel::SERVICES).then(|| setting.level.to_string());
-            let stated = text.split_once("Needs feature level ");
-            let stated = stated.and_then(|(_, rest)| rest.split('.').next());
-            assert_eq!(stated, level.as_deref(), "the feature level of --{name}");
         }
     }
 

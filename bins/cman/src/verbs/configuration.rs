@@ -4,7 +4,7 @@
 use super::cli::Global;
 use crate::{
     config::{
-        apply, check, compare, convert, edit, explain, files, level,
+        apply, change, check, compare, convert, edit, explain, files, level,
         options::{Diff, Explain, Files},
         query, show, tolerance,
     },
@@ -14,7 +14,6 @@ use crate::{
 };
 use clap::Subcommand;
 use cman_tool_support::Failure;
-use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
 const NO_DAEMON_WARNING: &str = "The daemon is not running here, so this assumes that all \
@@ -65,11 +64,12 @@ pub(super) enum ConfigVerb {
         #[arg(value_name = "TIME", value_parser = tolerance::parse)]
         time: Option<Duration>,
     },
-    /// Print the feature level, or raise it
-    #[command(after_help = "The level cannot be lowered again.\n\nExample:\n  cman config level 3")]
+    /// Print the feature level, which is always 5
+    #[command(after_help = "Every cluster has all features, so asking for a level changes \
+                            nothing.\n\nExample:\n  cman config level")]
     Level {
-        /// Raise the feature level to this number
-        #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
+        /// The level that a script needs
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=cman_config::LEVEL_MAX.into()))]
         level: Option<u16>,
     },
     /// Create the configuration of this node from a corosync.conf
@@ -141,8 +141,8 @@ impl ConfigVerb {
                 answer.messages.extend(waits::earlier_times(&global.common));
                 answer
             }
-            Self::Level { level: None } => level::show(cluster)?,
-            Self::Level { level: Some(new) } => level::raise(cluster, FeatureLevel(new))?,
+            Self::Level { level: None } => level::show(),
+            Self::Level { level: Some(_) } => change::unchanged(),
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
             Self::Export { file, output } => {
                 convert::export(cluster, file.as_deref(), output.as_deref())?

@@ -24,7 +24,7 @@ impl LockVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::List => list::run(&global.common),
-            Self::Ctdb { name } => ctdb::run(&global.common, || global.cluster(), &name),
+            Self::Ctdb { name } => ctdb::run(&global.common, &name),
         }
     }
 }

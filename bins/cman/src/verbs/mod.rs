@@ -113,7 +113,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Notify(args) => notify::run(common, &args),
         Verb::Service(verb) => verb.run(global),
-        Verb::Run(args) => args.run(common, || global.cluster()),
+        Verb::Run(args) => args.run(common),
         Verb::Lock(verb) => verb.run(global),
         Verb::Node(verb) => verb.run(global),
         Verb::Maintenance(verb) => verb.run(global),

@@ -18,7 +18,6 @@ use crate::{
 use clap::Args;
 use cman_client::ipc::paths::REMOVED_FILE;
 use cman_tool_support::Failure;
-use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
 /// The files of a daemon, besides its configuration.
@@ -57,10 +56,6 @@ pub(super) struct Init {
     /// The longest network outage or pause that causes no failover, from 1s to 5m [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = tolerance::parse)]
     tolerate: Option<Duration>,
-    /// Start at a lower feature level, so that older releases can join: 1 for 0.2.0, 2 for 0.3.0
-    #[arg(long, value_name = "LEVEL", default_value_t = FeatureLevel::HIGHEST.0)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
-    feature_level: u16,
     /// Which node this machine is, if that is not clear from its host name or addresses
     #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
     name: Option<String>,
@@ -72,36 +67,15 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let Self {
-            cluster,
-            nodes,
-            votes_only,
-            two_node,
-            tolerate,
-            feature_level,
-            name,
-            invitations,
-            files,
-        } = self;
-
-        let feature_level = FeatureLevel(feature_level);
-        // The feature level says which features the cluster may use. The tolerance, which is the
-        // longest interruption that causes no failover, is one of them.
-        let supports_tolerance = feature_level >= FeatureLevel::TOLERANCE;
-        if tolerate.is_some() && !supports_tolerance {
-            return Err(Failure::new(
-                format!("--tolerate needs feature level 5, not {feature_level}."),
-                "Leave it out, and run `cman config tolerate` when all nodes have been upgraded.",
-            ));
-        }
+        let Self { cluster, nodes, votes_only, two_node, tolerate, name, invitations, files } =
+            self;
 
         let cluster = Create {
             name: cluster,
             nodes,
             two_node,
             votes_only,
-            feature_level,
-            tolerance: supports_tolerance.then_some(tolerate.unwrap_or(tolerance::OF_NEW_CLUSTERS)),
+            tolerance: Some(tolerate.unwrap_or(tolerance::OF_NEW_CLUSTERS)),
             file: global.file(),
         };
         let start = options::Start { name, ..files.start_options(global) };

@@ -23,7 +23,6 @@ use clap::Args;
 use cman_client::ipc::problems::ProblemCode;
 use cman_config::{Config, Credentials, Location, Parsed, Severity, StoreKind, WitnessConfig};
 use cman_tool_support::Failure;
-use cman_types::FeatureLevel;
 use cman_witness_log::{Report, trial};
 use serde::Serialize;
 use std::{
@@ -42,11 +41,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 const STEP_TIMEOUT_S: u64 = 30;
 
 const MONTH_SECONDS: f64 = 30.0 * 86_400.0;
-
-/// Advice for a cluster whose feature level, which limits the features that it may use, is below
-/// `FeatureLevel::SOLE_VOTE`.
-const LEVEL_NOTE: &str = "Run `cman config level 3`, so that a lone survivor keeps running even \
-    if the witness becomes unreachable.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
@@ -166,11 +160,7 @@ fn answer(
         poll_ms: witness.poll.as_millis(),
         reads_per_month_per_node: reads,
     };
-    let mut answer = Answer::new(text, added);
-    if parsed.config.feature_level < FeatureLevel::SOLE_VOTE {
-        answer.messages.push(LEVEL_NOTE.to_owned());
-    }
-    answer
+    Answer::new(text, added)
 }
 
 fn disk_question(path: &str) -> String {

@@ -339,23 +339,20 @@ fn the_cluster_accepts_or_refuses_a_new_version() {
     assert!(lab.run(&["update", "new.conf"]).err.contains("write config_version=\"8\""));
 }
 
-/// The feature level says which features the cluster may use, and can never be lowered (CF-11). A
-/// script may nevertheless follow `cman init` with a file of its own that names a lower level, or
-/// none.
+/// The attribute has no effect, so a file may lower it or leave it out.
 #[test]
-fn an_update_keeps_the_feature_level() {
+fn an_update_may_have_any_feature_level() {
     let lab = Lab::new();
     let _accepting = daemon(&lab, NewVersions::Accept);
     let original = lab.config();
     for (version, level) in [(2, " feature_level=\"3\""), (3, ""), (4, " feature_level=\"2\"")] {
         let version = format!("config_version=\"{version}\"");
         let text = original.replace("config_version=\"1\"", &format!("{version}{level}"));
-        fs::write(lab.path().join("new.conf"), text).unwrap();
+        fs::write(lab.path().join("new.conf"), &text).unwrap();
         // Repeating an update is not an error.
         for _ in 0..2 {
             lab.done(&["update", "new.conf"]);
-            let config = lab.config();
-            assert!(config.contains(&format!("{version} feature_level=\"3\"")), "{config}");
+            assert_eq!(lab.config(), text);
         }
     }
 }

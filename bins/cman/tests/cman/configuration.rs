@@ -157,30 +157,38 @@ fn init_does_not_continue_an_earlier_cluster_of_that_name() {
     assert!(printed.contains("still has state from the cluster"), "{printed}");
 }
 
-/// Alerts exist from feature level 4. A file without that level may have been written before there
-/// were any, so its silence about them is not a request to remove them.
 #[test]
-fn an_older_file_does_not_silently_turn_alerts_off() {
+fn a_file_does_not_silently_turn_alerts_off() {
     let machine = Machine::new();
-    let alert = " feature_level='4'><alert command='true'/>";
-    machine.write("cluster.conf", &three_nodes().replacen('>', alert, 1));
+    machine.write("cluster.conf", &three_nodes().replacen('>', "><alert command='true'/>", 1));
     machine.write("wanted", &three_nodes());
 
-    let applied = machine.cman("config apply wanted --yes");
-    assert!(applied.err.contains("stay as they are: `alert`"), "{applied:?}");
-    assert!(machine.config().contains("<alert"));
-
-    // This file has a feature level with alerts, so it leaves the alert command out on purpose.
-    machine.write("wanted", &three_nodes().replacen('>', " feature_level='4'>", 1));
     assert!(machine.cman("config apply wanted").failed(1).contains("removes the alert command"));
+    assert!(machine.config().contains("<alert"));
+}
+
+#[test]
+fn the_level_is_always_5_and_asking_for_one_changes_nothing() {
+    let machine = Machine::new();
+    let text = three_nodes().replacen('>', " feature_level='2'>", 1);
+    machine.write("cluster.conf", &text);
+
+    let shown = machine.cman("config level --json").json();
+    assert_eq!([&shown["feature_level"], &shown["highest"]], [5, 5]);
+    assert_eq!(machine.cman("config level").done(), "5\n");
+
+    for level in 1..=5 {
+        assert_eq!(machine.cman(&format!("config level {level} --json")).json()["changed"], false);
+    }
+    assert!(machine.cman("config level 6").failed(1).contains("6 is not in 1..=5"));
+    assert_eq!(machine.config(), text);
 }
 
 /// Each of these shell commands has a mistake. `T0KEN` stands for a secret, which the error must
 /// not repeat.
 #[test]
 fn only_new_mistakes_in_commands_are_refused() {
-    let with =
-        |elements: &str| three_nodes().replacen('>', &format!(" feature_level='4'>{elements}"), 1);
+    let with = |elements: &str| three_nodes().replacen('>', &format!(">{elements}"), 1);
     for mistake in [
         "<alert command='curl https://h/?a&amp;b=T0KEN'/>",
         "<services><service name='ip' address='10.0.0.9' check='(T0KEN'/></services>",

@@ -165,5 +165,4 @@ fn a_password_in_a_file_reaches_only_the_agent() {
     machine.write("options", "# BMC\n\npassword = hu=sh\r\n");
     machine.cman("fence test").done();
     assert!(agent_log(&machine).ends_with("status password=hu=sh nodename=n2\n"));
-    assert!(machine.config().contains("feature_level=\"3\""));
 }

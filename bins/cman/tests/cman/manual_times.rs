@@ -41,7 +41,7 @@ impl Cluster {
         machine.write(
             "cluster.conf",
             &format!(
-                "<cluster name='alpha' config_version='1' feature_level='5'>\
+                "<cluster name='alpha' config_version='1'>\
                  <clusternodes>{nodes}</clusternodes><fence_daemon automatic='1'/>{guard}{settings}\
                  <fencedevices><fencedevice name='only' agent='{agent}'/></fencedevices></cluster>"
             ),

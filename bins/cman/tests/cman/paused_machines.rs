@@ -24,7 +24,7 @@ fn configuration(methods: &str) -> String {
         format!("<clusternode name='n{id}' nodeid='{id}'><fence>{methods}</fence></clusternode>")
     };
     format!(
-        "<cluster name='alpha' config_version='1' feature_level='5' tolerance='5000'>\
+        "<cluster name='alpha' config_version='1' tolerance='5000'>\
          <clusternodes>{}</clusternodes><fence_daemon automatic='1'/><guard/>\
          <fencedevices><fencedevice name='guard' agent='fence_cman'/>\
          <fencedevice name='virsh' agent='fence_virsh'/></fencedevices></cluster>",

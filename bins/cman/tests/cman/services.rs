@@ -161,7 +161,6 @@ fn an_edit_loses_no_setting_by_a_typo_or_by_another_change() {
 fn adding_the_same_thing_again_changes_nothing() {
     let machine = machine();
     let script = [
-        "config level 4",
         "node add n4 --votes 2 --altname n4-b",
         "service add app --unit cman-test --fencing off --check true",
         "service add ip --address 10.0.0.7/24 --address fd77::7 --nodes 2,n1",
@@ -212,7 +211,7 @@ fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
 
 #[test]
 fn the_question_before_removing_the_witness_fits_the_number_of_nodes() {
-    let witness = "feature_level='2'><witness url='file:///mnt/a' id='a1'/>";
+    let witness = "><witness url='file:///mnt/a' id='a1'/>";
     let three = crate::three_nodes().replacen('>', &format!(" {witness}"), 1);
     let two = three.replace("<clusternode name=\"n3\" nodeid=\"3\"/>", "");
     for (text, words) in [(three, "odd number of votes"), (two, "one of the two nodes")] {

@@ -74,8 +74,6 @@ fn an_init_that_cannot_work_leaves_no_files() {
         ("alpha n1 n1", "not make a valid cluster"),
         ("alpha n1 n2 n3 --two-node", "not make a valid cluster"),
         ("alpha n1 n2 --votes-only n3", "--votes-only names n3"),
-        ("alpha n1 --feature-level 0", "0 is not in 1..="),
-        ("alpha n1 --feature-level 999", "999 is not in 1..="),
     ] {
         let printed = machine.cman(&format!("init {line} --keyfile key")).failed(1);
         assert!(printed.contains(words), "{line}: {printed}");

@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     fn config() -> Config {
-        let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+        let text = r#"<cluster name="a" config_version="1"><clusternodes>
             <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/>
             <clusternode name="n3" nodeid="3"/></clusternodes>
             <services><service name="web" address="10.0.0.9"/></services></cluster>"#;

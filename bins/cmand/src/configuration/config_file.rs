@@ -15,9 +15,8 @@ pub(crate) enum ConfigFileError {
     Read { path: PathBuf, source: io::Error },
     #[error("the configuration cannot be used:\n{0}")]
     Invalid(Diagnostics),
-    /// The file needs a *feature level*, which is a set of features, that this release does not
-    /// know. The cluster may have agreed on that file, so the node must not fall back on an older
-    /// one (CF-10).
+    /// The file is in a format that this program does not know. The cluster may have agreed on that
+    /// file, so the node must not fall back on an older one (CF-07).
     #[error("{}: {problem}; {LEVEL_ADVICE}", .path.display())]
     LevelUnknown { path: PathBuf, problem: String },
 }
@@ -100,7 +99,7 @@ mod tests {
         assert!(text.contains("it is a pipe, not a file; choose another with --config"), "{text}");
     }
 
-    /// An operator whose upgrade is incomplete must learn what to do (CF-10).
+    /// An operator whose upgrade is incomplete must learn what to do (CF-07).
     #[test]
     fn the_refusal_of_an_unknown_level_names_the_level_the_release_and_the_remedy() {
         let text = b"<cluster name=\"a\" config_version=\"2\" feature_level=\"999\"/>";

@@ -16,7 +16,7 @@ use crate::{
     start::{args::Args, overrides::requests_no_configuration, own_node},
     start_error::StartError,
 };
-use cman_config::{Config, NodeConfig, Overrides};
+use cman_config::{Config, EditableFile, NodeConfig, Overrides};
 use cman_types::NodeId;
 use std::{io, path::PathBuf};
 
@@ -90,18 +90,25 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
 }
 
 /// Reads the agreed configuration. If it is damaged, the node starts without it. But it is an error
-/// if this release does not know its *feature level*, the number that says which features the
-/// cluster may use, because falling back on an older file could count votes in an outdated way
-/// (CF-10).
-fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, ConfigFileError> {
+/// if the file is intact and cannot be used. The cluster has agreed on it, and falling back on an
+/// older file could count votes in an outdated way (CF-07).
+fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, StartError> {
     let Some(content) = storage.agreed() else { return Ok(None) };
-    match parse_content(&storage.agreed_path(), content) {
+    let path = storage.agreed_path();
+    match parse_content(&path, content.clone()) {
+        Err(ConfigFileError::Invalid(problems)) if is_well_formed(&content) => {
+            Err(StartError::AgreedInvalid { path, problems })
+        }
         Err(ConfigFileError::Invalid(problems)) => {
             tracing::warn!("{problems}");
             Ok(None)
         }
-        agreed => agreed.map(Some),
+        agreed => Ok(Some(agreed?)),
     }
+}
+
+fn is_well_formed(content: &[u8]) -> bool {
+    EditableFile::read("", content).is_ok_and(|file| file.document().is_ok())
 }
 
 /// Reads the operator's file. If it is invalid, the agreed configuration is returned instead, and

@@ -32,7 +32,7 @@ impl Lock {
     ///
     /// # Errors
     /// Fails when no daemon runs in `run_dir`, when it ends, or when the configuration does not
-    /// allow locks: its feature level is below 2, or it sets `two_node` without fencing.
+    /// allow locks: it sets `two_node` without fencing.
     pub fn acquire(run_dir: &Path, name: &LockName) -> Result<Self, Error> {
         Self::acquire_within(run_dir, name, Duration::MAX)?.ok_or(Error::Unexpected)
     }

@@ -23,7 +23,7 @@
 //! ```
 //!
 //! [`Lock`] has a connection of its own. [`LockSession`] has many requests on one connection, and
-//! never waits for the daemon. Locks need feature level 2 in the cluster's configuration.
+//! never waits for the daemon.
 
 mod blocking;
 mod session;

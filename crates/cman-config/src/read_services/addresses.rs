@@ -57,8 +57,8 @@ fn placed(
     }
 }
 
-/// Parses the attribute `address` of a service. Release 0.3.0 reads this attribute too, and knows
-/// neither prefixes nor link-local addresses, so these are refused here (CF-10).
+/// Parses the attribute `address` of a service. This short form has no prefix and no link-local
+/// address, which need the element `address`.
 fn short_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Problem> {
     let address = long_form(text, interface)?;
     if address.prefix.is_none() && !is_link_local(address.ip) {

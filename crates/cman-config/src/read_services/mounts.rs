@@ -19,9 +19,6 @@ const VALUE_MAX: usize = 1024;
 
 /// The tags of `fstab` for which udev has a directory `/dev/disk/by-TAG`.
 const TAGS: [&str; 5] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"];
-/// The tags that the attribute `device` may contain. `ID` is missing, because a node that still
-/// runs release 0.4.0 would refuse the file (CF-10).
-const TAGS_IN_FILES: [&str; 4] = ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="];
 
 /// The directories that the node itself needs. A mount on one of them, or on a parent, would hide
 /// their files, and unmounting it would kill the node's own programs.
@@ -137,8 +134,7 @@ impl Mount {
 }
 
 fn device(text: &str) -> Result<String, Problem> {
-    let is_tag = TAGS_IN_FILES.iter().any(|tag| text.starts_with(tag));
-    let link = if is_tag { Mount::device_of_tag(text) } else { None };
+    let link = Mount::device_of_tag(text);
     let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
     let path = normal_path(link.as_deref().unwrap_or(text));
     path.ok_or(("is not the absolute path of a block device", help))

@@ -5,16 +5,15 @@
 
 use super::{Placed, drbd, mounts, within_limit};
 use crate::{
-    agent_parameters::{NAME, SECRET, is_extension},
+    agent_parameters::{NAME, SECRET},
     code::Code,
     diagnostic::Findings,
-    feature_level::LEVEL_ATTRIBUTE,
     own_units::{is_own_unit, is_refused_in_files},
     steps::{Agent, STEPS_MAX, Step},
     text::shown,
     value::{children, is_named, optional, required, span_of, tag_span},
 };
-use cman_types::{FeatureLevel, secret::HIDDEN};
+use cman_types::secret::HIDDEN;
 use roxmltree::{Attribute, Node};
 
 /// systemd's limit for the name of a unit, in bytes.
@@ -117,7 +116,6 @@ fn agent(
 
     if is_name(&agent.provider, "-_.") && is_name(&agent.name, "-_.") {
         check_own_parameters(&agent, element, findings);
-        check_level(&agent, element, findings);
         return Some(agent);
     }
     let message =
@@ -142,26 +140,6 @@ fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Fin
         let message = format!("`{SECRET}` has a word that is not a parameter of this step");
         let help = "list the names of the secret parameters, separated by commas";
         findings.report(Code::BadService, tag_span(element), message, help);
-    }
-}
-
-/// Reports an agent that release 0.4.0 cannot run, if the file's feature level still allows nodes
-/// with that release. The feature level is the number in `<cluster>` that says which features all
-/// nodes support.
-fn check_level(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
-    let level = element.document().root_element().attribute(LEVEL_ATTRIBUTE);
-    if level.and_then(|level| level.trim().parse().ok()).map(FeatureLevel) >= Some(agent.level()) {
-        return;
-    }
-
-    let help = format!("write {LEVEL_ATTRIBUTE}=\"4\" in `<cluster>` when all nodes support it");
-    if agent.level_without_disk() == Some(FeatureLevel::AGENT_EXTENSIONS) {
-        // This is an error, because those nodes would refuse the whole file.
-        let message = "the agent Filesystem needs feature level 4 for this kind of file system";
-        findings.report(Code::BadService, tag_span(element), message, help);
-    } else if let Some((name, _)) = agent.parameters.iter().find(|(name, _)| is_extension(name)) {
-        let message = format!("`{name}` needs feature level 4: older nodes cannot run this step");
-        findings.report(Code::UnknownAttribute, tag_span(element), message, help);
     }
 }
 

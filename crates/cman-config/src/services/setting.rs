@@ -5,7 +5,6 @@ use super::{
     ServiceConfig,
     settings::{CHECK, CHECK_PORT},
 };
-use cman_types::FeatureLevel;
 use core::time::Duration;
 
 /// One setting of a service.
@@ -19,8 +18,6 @@ pub struct Setting {
     pub default: Option<Value<'static>>,
     /// The settings without which it has no effect.
     pub needs: &'static [&'static Self],
-    /// The feature level that has added it. In a file of a lower level it is ignored (CF-10).
-    pub level: FeatureLevel,
     /// The option of `cman service add` and `set`, if a single one stands for it.
     pub option: Option<CommandOption>,
     /// Its value in a service; `None` if it does not apply there. The lists of addresses, steps and
@@ -56,7 +53,7 @@ impl Setting {
             (Value::Port(port), _) => Some(port.to_string()),
             (Value::Switch(true), Kind::OnOff) => Some("on".to_owned()),
             (Value::Switch(false), Kind::OnOff) => Some("off".to_owned()),
-            // A default is left out, because writing it could raise the feature level needlessly.
+            // A default is left out, so that the file stays short.
             (Value::Switch(_), _) if Some(value) == self.default => None,
             (Value::Switch(is_on), _) => Some(u8::from(is_on).to_string()),
         }

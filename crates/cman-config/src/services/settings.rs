@@ -3,16 +3,16 @@
 //! A service runs on one node at a time. It consists of IP addresses and *steps*: the systemd
 //! units, mounts, OCF agents and DRBD resource that it starts in order.
 //!
-//! The schema, the feature levels, the reader, the editor, the options of `cman service add` and
-//! `set`, and `cman service show` all follow this table. To add a setting, declare it here with a
-//! new feature level and append it to [`ALL`]. Then give [`ServiceConfig`](crate::ServiceConfig) a
-//! field for the code that acts on it, fill that field in `read_services`, and update the manual.
+//! The schema, the reader, the editor, the options of `cman service add` and `set`, and
+//! `cman service show` all follow this table. To add a setting, declare it here and append it to
+//! [`ALL`]. Then give [`ServiceConfig`](crate::ServiceConfig) a field for the code that acts on it,
+//! fill that field in `read_services`, and update the manual.
 
 pub use super::{
     setting::{CommandOption, Kind, Setting, Value},
     setting_order::Order,
 };
-use cman_types::{FeatureLevel, lock};
+use cman_types::lock;
 
 /// All attributes of `<service>` apart from its name.
 pub const ALL: &[&Setting] = &[
@@ -46,7 +46,6 @@ pub const ADDRESS: Setting = Setting {
     kind: Kind::Addresses,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "address",
         placeholder: Some("ADDRESS"),
@@ -62,7 +61,6 @@ pub const INTERFACE: Setting = Setting {
     kind: Kind::Interface,
     default: None,
     needs: &[&ADDRESS],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "interface",
         placeholder: Some("NAME"),
@@ -77,7 +75,6 @@ pub const UNIT: Setting = Setting {
     kind: Kind::Steps,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICES,
     option: None,
     value_in: |_| None,
 };
@@ -87,7 +84,6 @@ pub const NODES: Setting = Setting {
     kind: Kind::Nodes,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "nodes",
         placeholder: Some("NODE,..."),
@@ -103,7 +99,6 @@ pub const SPREAD_ORDER: Setting = Setting {
     kind: Kind::SpreadOrder,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICE_TUNING,
     option: None,
     value_in: |_| None,
 };
@@ -114,7 +109,6 @@ pub const DISCARDED_COPY: Setting = Setting {
     kind: Kind::Node,
     default: None,
     needs: &[],
-    level: FeatureLevel::DRBD,
     option: None,
     value_in: |_| None,
 };
@@ -125,7 +119,6 @@ pub const CHECK: Setting = Setting {
     kind: Kind::Command,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check",
         placeholder: Some("COMMAND"),
@@ -140,7 +133,6 @@ pub const CHECK_PORT: Setting = Setting {
     kind: Kind::Port,
     default: None,
     needs: &[],
-    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "check-port",
         placeholder: Some("PORT"),
@@ -154,7 +146,6 @@ pub const CHECK_INTERVAL: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two checks, such as 2" },
     default: Some(Value::seconds(2)),
     needs: &[&CHECK],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check-interval",
         placeholder: Some("TIME"),
@@ -168,7 +159,6 @@ pub const CHECK_TIMEOUT: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a check may take, such as 5" },
     default: Some(Value::seconds(5)),
     needs: &[&CHECK],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check-timeout",
         placeholder: Some("TIME"),
@@ -186,7 +176,6 @@ pub const CHECK_GRACE: Setting = Setting {
     },
     default: Some(Value::seconds(30)),
     needs: &[&CHECK],
-    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "check-grace",
         placeholder: Some("TIME"),
@@ -201,7 +190,6 @@ pub const FENCING: Setting = Setting {
     kind: Kind::OnOff,
     default: Some(Value::Switch(true)),
     needs: &[&UNIT],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "fencing",
         placeholder: Some("FENCING"),
@@ -219,7 +207,6 @@ pub const STOP_TIME: Setting = Setting {
     },
     default: Some(Value::Time(lock::STOP_TIME)),
     needs: &[&UNIT],
-    level: FeatureLevel::STOP_TIME,
     option: Some(CommandOption {
         name: "stop-time",
         placeholder: Some("TIME"),
@@ -237,7 +224,6 @@ pub const FAILBACK: Setting = Setting {
     kind: Kind::Switch,
     default: Some(Value::Switch(false)),
     needs: &[&NODES],
-    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "failback",
         placeholder: Some("FAILBACK"),
@@ -252,7 +238,6 @@ pub const ENABLED: Setting = Setting {
     kind: Kind::Switch,
     default: Some(Value::Switch(true)),
     needs: &[],
-    level: FeatureLevel::SERVICES,
     option: None,
     value_in: |service| Some(Value::Switch(service.enabled)),
 };
@@ -262,7 +247,6 @@ pub const ADDRESS_LAST: Setting = Setting {
     kind: Kind::Flag,
     default: Some(Value::Switch(false)),
     needs: &[&ADDRESS, &UNIT],
-    level: FeatureLevel::SERVICE_STEPS,
     option: Some(CommandOption {
         name: "address-last",
         placeholder: None,
@@ -276,7 +260,6 @@ pub const ADDRESS_SOURCE: Setting = Setting {
     kind: Kind::Flag,
     default: Some(Value::Switch(false)),
     needs: &[&ADDRESS],
-    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "address-source",
         placeholder: None,
@@ -291,7 +274,6 @@ pub const READY: Setting = Setting {
     kind: Kind::Command,
     default: None,
     needs: &[],
-    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready",
         placeholder: Some("COMMAND"),
@@ -305,7 +287,6 @@ pub const READY_INTERVAL: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two runs, such as 1" },
     default: Some(Value::seconds(1)),
     needs: &[&READY],
-    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready-interval",
         placeholder: Some("TIME"),
@@ -319,7 +300,6 @@ pub const READY_TIMEOUT: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a run may take, such as 5" },
     default: Some(Value::seconds(5)),
     needs: &[&READY],
-    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready-timeout",
         placeholder: Some("TIME"),
@@ -333,7 +313,6 @@ pub const IF_NONE_READY: Setting = Setting {
     kind: Kind::Choice(&["stay", "stop"]),
     default: Some(Value::Text("stay")),
     needs: &[&READY],
-    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "if-none-ready",
         placeholder: Some("ACTION"),
@@ -353,7 +332,6 @@ pub const STORAGE_TIMEOUT: Setting = Setting {
     },
     default: Some(Value::seconds(60)),
     needs: &[&UNIT],
-    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "storage-timeout",
         placeholder: Some("TIME"),
@@ -371,7 +349,6 @@ pub const STOP_TIMEOUT: Setting = Setting {
     },
     default: None,
     needs: &[&UNIT],
-    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "stop-timeout",
         placeholder: Some("TIME"),
@@ -426,14 +403,13 @@ mod tests {
             }
 
             let file = format!(
-                "<cluster name='a' config_version='1' feature_level='{}'>\
+                "<cluster name='a' config_version='1'>\
                  <fence_daemon automatic='1'/>\
                  <fencedevices><fencedevice name='power' agent='fence_x'/></fencedevices>\
                  <clusternodes><clusternode name='n1' nodeid='1'><fence><method name='power'>\
                  <device name='power'/></method></fence></clusternode></clusternodes><services>\
                  <service name='web' address='10.0.0.9' unit='web' nodes='n1' {attributes}/>\
-                 </services></cluster>",
-                setting.level
+                 </services></cluster>"
             );
             let config = crate::parse("cluster.conf", file.as_bytes()).unwrap().config;
             assert_eq!((setting.value_in)(&config.services[0]), Some(expected), "{attributes}");

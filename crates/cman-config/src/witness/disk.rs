@@ -13,9 +13,9 @@ use crate::{
     diagnostic::Findings,
     fencing::{FenceDevice, Fencing},
     text::shown,
-    value::{span_of, tag_span},
+    value::tag_span,
 };
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::NodeId;
 use roxmltree::Node;
 
 /// The number of slots on the disk. The slots of former nodes count too.
@@ -48,7 +48,7 @@ impl WitnessConfig {
     }
 }
 
-/// Checks the feature level, the slots and the fencing of a witness on a disk.
+/// Checks the slots and the fencing of a witness on a disk.
 pub(super) fn check(
     element: Node<'_, '_>,
     witness: &WitnessConfig,
@@ -57,11 +57,6 @@ pub(super) fn check(
     findings: &mut Findings<'_>,
 ) {
     if witness.location.kind != StoreKind::Disk {
-        return;
-    }
-    if config.feature_level < FeatureLevel::DISK_WITNESS {
-        let message = "a witness on a disk needs feature level 3";
-        findings.report(Code::BadWitness, span_of(element, "url"), message, super::ADD_HELP);
         return;
     }
     check_slots(element, &witness.slots, config, findings);
@@ -127,7 +122,7 @@ mod tests {
             )
         };
         let text = format!(
-            r#"<cluster name="a" config_version="1" feature_level="3">{witness}
+            r#"<cluster name="a" config_version="1">{witness}
                <clusternodes>{}{}</clusternodes>
                <fencedevices><fencedevice name="d" {agent}/></fencedevices></cluster>"#,
             node(1),

@@ -349,7 +349,7 @@ mod tests {
 
     fn read(inside: &str) -> Result<Config, Vec<Code>> {
         let text = format!(
-            "<cluster name=\"a\" config_version=\"1\" feature_level=\"2\">{inside}<clusternodes>\
+            "<cluster name=\"a\" config_version=\"1\">{inside}<clusternodes>\
              <clusternode name=\"n1\" nodeid=\"1\"/><clusternode name=\"n2\" nodeid=\"2\"/>\
              </clusternodes></cluster>"
         );
@@ -398,9 +398,6 @@ mod tests {
         for bad in ["", "gateway", "127.0.0.1", "::", "::ffff:127.0.0.1", "ff02::1", "10.0.0.1/8"] {
             assert!(WitnessConfig::parse_ping(bad).is_err(), "{bad}");
         }
-        // `ping` is ignored at feature level 2, which the file of these tests has.
-        let below_its_level = read(&DIRECTORY.replace("/>", " ping=\"10.0.0.1\"/>"));
-        assert_eq!(below_its_level.unwrap().witness.unwrap().ping, None);
     }
 
     #[test]
@@ -408,7 +405,7 @@ mod tests {
         for bad in [
             // The bucket has no credentials.
             "url=\"s3://b\" id=\"a\"",
-            // A disk needs a higher feature level than the file has.
+            // The nodes have no slots on the disk.
             "url=\"disk:///dev/a\" id=\"a\"",
             // The id has other characters than letters and digits.
             "url=\"file:///a\" id=\"../a\"",

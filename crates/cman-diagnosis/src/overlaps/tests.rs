@@ -44,7 +44,7 @@ fn cluster() -> Parsed {
         <method name="b"><device name="guard"/></method></fence>
         <unfence><device name="disk" action="on"/></unfence>"#;
     let text = format!(
-        r#"<cluster name="a" config_version="1" feature_level="5"><guard/><clusternodes>
+        r#"<cluster name="a" config_version="1"><guard/><clusternodes>
         <clusternode name="n1" nodeid="1">{fencing}</clusternode>
         <clusternode name="n2" nodeid="2">{fencing}</clusternode></clusternodes><fencedevices>
         <fencedevice name="disk" agent="fence_scsi" devices="/dev/sdb"/>

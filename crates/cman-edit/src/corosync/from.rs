@@ -12,8 +12,7 @@ use super::{
     settings::{QUORUM_OPTIONS, list_unconverted, path_of},
 };
 use crate::{element::Element, error::EditError};
-use cman_config::{EditableFile, LEVEL_ATTRIBUTE, TOKEN_DEFAULT, TOLERANCES, shown};
-use cman_types::FeatureLevel;
+use cman_config::{EditableFile, TOKEN_DEFAULT, TOLERANCES, shown};
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -43,11 +42,10 @@ pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
 }
 
 /// Converts like [`from_corosync`], but keeps the cluster's tolerance instead of its token timeout.
-/// With the same token timeout, cman would tolerate much shorter outages than corosync. The result
-/// needs feature level 5.
+/// With the same token timeout, cman would tolerate much shorter outages than corosync.
 ///
 /// This function is for an operator's import. When a tool such as pcs has written the file, the
-/// daemon of each node converts it by itself, and all releases have to arrive at the same text. So
+/// daemon of each node converts it by itself, and keeps the times that the tool has asked for. So
 /// the daemon must use [`from_corosync`].
 pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
     let (mut cluster, mut not_converted) = convert(file)?;
@@ -56,8 +54,7 @@ pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
         let replaced_settings = ["totem.token", "totem.consensus"];
         not_converted.retain(|note| !replaced_settings.contains(&note.setting.as_str()));
         cluster.children.retain(|child| child.name != "totem");
-        cluster =
-            cluster.with(LEVEL_ATTRIBUTE, FeatureLevel::TOLERANCE).with("tolerance", tolerance_ms);
+        cluster = cluster.with("tolerance", tolerance_ms);
     }
     Ok(Converted { text: text_of(&cluster), not_converted })
 }

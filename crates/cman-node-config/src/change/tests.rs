@@ -36,7 +36,7 @@ fn config_with_n2(n2_attributes: &str, services: &[&str]) -> Config {
         )
     };
     let text = format!(
-        "<cluster name='a' config_version='1' feature_level='4'><fence_daemon automatic='1'/>\
+        "<cluster name='a' config_version='1'><fence_daemon automatic='1'/>\
          <clusternodes>{}</clusternodes><services>{}</services><fencedevices>\
          <fencedevice name='power' agent='fence_apc'/></fencedevices></cluster>",
         [(1, ""), (2, n2_attributes), (3, "")].map(node).concat(),

@@ -42,7 +42,7 @@ fn with_web(nodes: &str, n2: N2) -> Overview {
         N2::WithoutFenceMethod => ">".to_owned(),
     };
     let text = format!(
-        "<cluster name='alpha' config_version='1' feature_level='2'><fence_daemon automatic='1'/>
+        "<cluster name='alpha' config_version='1'><fence_daemon automatic='1'/>
          <clusternodes><clusternode name='n1' nodeid='1'>{METHOD}</clusternode>
          <clusternode name='n2' nodeid='2' {of_n2}</clusternode>
          <clusternode name='n3' nodeid='3' votes_only='1'/></clusternodes>

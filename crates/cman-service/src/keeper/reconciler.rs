@@ -337,7 +337,7 @@ mod tests {
     /// A configuration with one service, which was read while the node had no quorum.
     fn config(version: u64, service: &str) -> KeeperConfig {
         let text = format!(
-            r#"<cluster name="a" config_version="{version}" feature_level="2">
+            r#"<cluster name="a" config_version="{version}">
             <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes>
             <services><service name="{service}" address="10.0.0.9"/></services></cluster>"#
         );
@@ -368,7 +368,7 @@ mod tests {
     /// time of 2 s (KP-13).
     #[test]
     fn a_frozen_keeper_of_a_unit_without_fencing_ends_with_its_lease() {
-        let text = r#"<cluster name="a" config_version="1" feature_level="5" tolerance="5000">
+        let text = r#"<cluster name="a" config_version="1" tolerance="5000">
             <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes>
             <services><service name="web" unit="nginx" fencing="off"/></services></cluster>"#;
         let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();

@@ -10,7 +10,7 @@ use crate::keeper::{Peers, should_fail_back};
 use cman_types::lock::{LockName, LockTerms};
 
 fn config() -> Config {
-    let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+    let text = r#"<cluster name="a" config_version="1"><clusternodes>
         <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/>
         <clusternode name="n3" nodeid="3"/></clusternodes>
         <services><service name="web" address="10.0.0.9"/></services></cluster>"#;

@@ -231,7 +231,7 @@ fn parameters_and_time_limits_come_from_the_metadata() {
 #[test]
 fn a_trial_travels_in_pieces_without_its_secrets() {
     let text = format!(
-        r#"<cluster name="a" config_version="1" feature_level="3">
+        r#"<cluster name="a" config_version="1">
         <clusternodes><clusternode name="n1" nodeid="1"><fence><method name="m">
         <device name="d"/></method></fence></clusternode></clusternodes>
         <fencedevices><fencedevice name="d" agent="fence_dummy"/></fencedevices>

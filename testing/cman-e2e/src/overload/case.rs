@@ -36,15 +36,14 @@ impl Case {
         }
     }
 
-    /// Returns the `cluster.conf` for cman. It sets feature level 2, because the test also uses
-    /// locks.
+    /// Returns the `cluster.conf` for cman.
     #[must_use]
     pub fn configuration(self) -> String {
         let mut conf = Conf::new(self.nodes()).token(TOKEN_MS);
         if self == Self::LargeMessage {
             conf.cman = "transport=\"udpu\"".to_owned();
         }
-        conf.to_xml().replace("<cluster ", "<cluster feature_level=\"2\" ")
+        conf.to_xml()
     }
 
     /// The nodes that must keep their membership, their quorum and their locks.

@@ -23,16 +23,12 @@ printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.ser
 systemctl daemon-reload; systemctl enable --now cman";
 
 /// Sets up the witness, the guard and the service. It also checks that a lost node gets the default
-/// of 180 s after a join, and that `cman status` recommends feature level 3 only until the cluster
-/// has it.
+/// of 180 s after a join.
 const SET_UP: &str = r#"set -ex
 cman witness add file:///mnt/shared/pair
 cman --yes fence watchdog pacemakerd
 grep -q 'post_join_delay="180"' /etc/cluster/cluster.conf
-cman service add db --unit database --nodes n1,n2
-cman status | grep 'cman config level 3'
-cman config level 3
-! cman status | grep 'cman config level 3'"#;
+cman service add db --unit database --nodes n1,n2"#;
 
 fn wait_until_running_on(machines: &Machines, node: usize) -> Result<()> {
     let report = || machines.diagnose(node, "cman status; journalctl -b -n 60");

@@ -49,9 +49,6 @@ fn lone_node() -> Result<Cluster> {
     let token_timeout_ms = 500;
     let conf = Conf::new(1).token(token_timeout_ms);
     let mut cluster = binaries::cluster(&conf)?;
-    // Locks need feature level 2.
-    let with_locks = conf.to_xml().replace("<cluster ", "<cluster feature_level=\"2\" ");
-    cluster.node(1)?.configure_text(&with_locks)?;
     start(&mut cluster)?;
     Ok(cluster)
 }

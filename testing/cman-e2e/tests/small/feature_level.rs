@@ -1,9 +1,8 @@
-//! Tests feature levels, and what a node does with the files of a later release.
+//! Tests what a node does with files that it cannot use.
 //!
-//! The *feature level* is a number in the configuration that says which features the cluster may
-//! use. A node must refuse a level that it does not know, because it could misunderstand the file.
+//! A `feature_level` above 5 marks a configuration in an unknown format. A node must refuse it,
+//! because it could misunderstand the file. A lower level has no effect.
 
-use crate::cman::{done, fresh_machines};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
@@ -38,7 +37,7 @@ fn formed() -> Result<Cluster> {
 }
 
 /// A node has two files: the stored agreed configuration, and the operator's. If one is damaged it
-/// uses the other, but an unknown level must not be treated as damage (CF-10).
+/// uses the other, but an unknown level must not be treated as damage (CF-07).
 #[test]
 fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result<()> {
     let mut cluster = formed()?;
@@ -63,7 +62,37 @@ fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result
     Ok(())
 }
 
-/// A running cluster refuses a change to an unknown level, and keeps its configuration (CF-10).
+/// A stored file with a low level may have an invalid setting that used to be ignored. The node
+/// must name it and keep its state, so that it votes as before once the file is corrected (CF-07).
+#[test]
+fn a_node_does_not_start_while_its_stored_file_has_an_invalid_setting() -> Result<()> {
+    let mut cluster = formed()?;
+    let node = cluster.node_mut(2)?;
+    node.stop(TIMEOUT)?;
+    let stored = node.state_dir().join("cluster.conf");
+    let valid = fs::read_to_string(&stored)?;
+    let invalid = valid.replace("<cluster ", "<cluster tolerance=\"soon\" ");
+    fs::write(&stored, &invalid)?;
+    fs::write(node.config(), &invalid)?;
+
+    let logged = node.log().len();
+    node.start()?;
+    let status = node.wait_exit(TIMEOUT)?;
+    ensure!(status.code() == Some(REFUSED), "{status}: {}", node.log());
+    let remedy = format!("Correct or remove the setting in {}", stored.display());
+    expect_words(&node.log().split_off(logged), &["`tolerance` is \"soon\"", &remedy])?;
+    ensure!(fs::read_to_string(&stored)? == invalid, "the file was replaced");
+
+    // It is enough to correct the file that the message names.
+    fs::write(&stored, valid)?;
+    node.start()?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    let log = cluster.node(2)?.log();
+    ensure!(!log.contains("no stored state"), "{log}");
+    Ok(())
+}
+
+/// A running cluster refuses a change to an unknown level, and keeps its configuration (CF-07).
 #[test]
 fn only_a_known_level_is_proposed() -> Result<()> {
     let cluster = formed()?;
@@ -125,33 +154,5 @@ fn a_node_knows_the_releases_of_the_members() -> Result<()> {
     cluster.wait_until("both releases are known", TIMEOUT, knows_releases(2))?;
     cluster.node_mut(2)?.stop(TIMEOUT)?;
     cluster.wait_until("only the own release is known", TIMEOUT, knows_releases(1))?;
-    Ok(())
-}
-
-#[test]
-fn a_new_cluster_has_the_highest_level_and_scripts_may_still_ask_for_one() -> Result<()> {
-    let cluster = fresh_machines(2)?;
-    done(&cluster, 1, "init alpha n1 n2 --valid-for 1s")?;
-    // The cluster already has at least these levels, so the requests change nothing, and need
-    // neither n2 nor quorum.
-    done(&cluster, 1, "config level 3")?;
-    done(&cluster, 1, "config level 2")?;
-    let answer: serde_json::Value = done(&cluster, 1, "config level --json")?.parse()?;
-    ensure!(answer["feature_level"].is_u64(), "{answer}");
-    ensure!(answer["feature_level"] == answer["highest"], "{answer}");
-    ensure!(done(&cluster, 1, "config get /cluster/@config_version")? == "1\n");
-    Ok(())
-}
-
-#[test]
-fn a_new_cluster_can_start_at_a_lower_level_and_raise_it_later() -> Result<()> {
-    for level in ["1", "2"] {
-        let cluster = fresh_machines(1)?;
-        done(&cluster, 1, &format!("init alpha n1 --feature-level {level}"))?;
-        ensure!(done(&cluster, 1, "config level")?.trim() == level);
-        done(&cluster, 1, "wait --quorum")?;
-        done(&cluster, 1, "config level 3")?;
-        ensure!(done(&cluster, 1, "config level")? == "3\n");
-    }
     Ok(())
 }

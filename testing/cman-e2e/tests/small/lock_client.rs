@@ -17,15 +17,9 @@ use cman_client::{
 use cman_e2e::{binaries, cases::Scale, cluster::Cluster, timeout::TIMEOUT};
 use std::time::Duration;
 
-/// The lowest *feature level* with locks. This setting says which features a cluster may use.
-const LOCKS_LEVEL: u16 = 2;
-
-/// Starts three nodes at this feature level.
-fn formed(level: u16) -> Result<Cluster> {
-    let conf = Scale::short().conf(3);
-    let mut cluster = binaries::cluster(&conf)?;
-    let text = conf.to_xml().replace("<cluster ", &format!("<cluster feature_level=\"{level}\" "));
-    cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
+/// Starts three nodes.
+fn formed() -> Result<Cluster> {
+    let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     Ok(cluster)
@@ -39,7 +33,7 @@ fn acquire(cluster: &Cluster, node: usize, name: &LockName) -> Result<Lock> {
 /// daemon leaves (LK-01, LK-02, LK-03, LK-09).
 #[test]
 fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
-    let mut cluster = formed(LOCKS_LEVEL)?;
+    let mut cluster = formed()?;
     let name = LockName::new("größe 1")?;
 
     let first = acquire(&cluster, 1, &name)?;
@@ -71,7 +65,7 @@ fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
 /// When an operator moves a lock, the holder keeps it until it releases it (LK-08).
 #[tokio::test(flavor = "current_thread")]
 async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
-    let mut cluster = formed(LOCKS_LEVEL)?;
+    let mut cluster = formed()?;
     let name = LockName::new("a")?;
     let one = cluster.node(1)?.run_dir();
     let two = cluster.node(2)?.run_dir();
@@ -96,22 +90,11 @@ async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
     Ok(())
 }
 
-/// A feature may only be used from its level on. The error says how to raise the level (CF-10).
-#[test]
-fn the_first_feature_level_has_no_locks() -> Result<()> {
-    let cluster = formed(LOCKS_LEVEL - 1)?;
-    let refused = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("a")?).err();
-    let refused = refused.context("it was granted")?;
-    ensure!(refused.code() == Some(ErrorCode::Unsupported), "{refused}");
-    ensure!(refused.advice().contains("cman config level 2"), "{}", refused.advice());
-    Ok(())
-}
-
 /// The daemon refuses requests without permission, without the fencing that they need (LK-05), and
 /// beyond its limit. Even the largest set of requests can be transferred to a node that joins.
 #[test]
 fn requests_have_limits() -> Result<()> {
-    let mut cluster = formed(LOCKS_LEVEL)?;
+    let mut cluster = formed()?;
     let run_dir = cluster.node(1)?.run_dir();
     // The names and the notes are as long as possible.
     let terms = |number: usize| -> Result<LockTerms> {
@@ -159,7 +142,7 @@ fn requests_have_limits() -> Result<()> {
 /// requests below `service/?/`. A question can contain the settings of a service (KP-36).
 #[test]
 fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
-    let cluster = formed(LOCKS_LEVEL)?;
+    let cluster = formed()?;
     let run_dir = cluster.node(1)?.run_dir();
     let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
     for name in ["service/?/1", "job"] {

@@ -5,7 +5,7 @@
 //! tests request these locks themselves. A service's *stop time* is how long it may keep running
 //! after its node has lost the lock.
 
-use crate::run::{cman, succeeds, with_locks};
+use crate::run::{cman, succeeds, formed};
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
     Lock, LockSession, Socket,
@@ -55,7 +55,7 @@ fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)>
 /// (LK-11).
 #[test]
 fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let name = LockName::new("job")?;
     let acquire = |cluster: &Cluster, node| {
         Lock::acquire_within(&cluster.node(node)?.run_dir(), &name, TIMEOUT)?.context("no grant")
@@ -96,8 +96,7 @@ fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
 /// wait that long, and no change of the configuration may shorten the wait (LK-12, LK-13).
 #[test]
 fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
-    let mut cluster = with_locks(3)?;
-    succeeds(&mut cman(&cluster, 1, "config level 3")?)?;
+    let mut cluster = formed(3)?;
     let added = configure_service(&cluster, "unit='app' fencing='off' stop_time='12'")?;
     expect_words(&added, &["is in force"])?;
 
@@ -131,7 +130,7 @@ mod long {
     /// The leave is still clean if the keeper needs 110 s to stop the service (LK-09).
     #[test]
     fn a_node_leaves_in_order_after_a_slow_stop() -> Result<()> {
-        let mut cluster = with_locks(3)?;
+        let mut cluster = formed(3)?;
         let (mut keeper, id) = hold_unit(&cluster, 3)?;
         cluster.node(3)?.signal(Signal::TERM)?;
         let revocation = keeper.next_event(Some(TIMEOUT))?;

@@ -19,7 +19,6 @@ mod corosync;
 mod daemon;
 mod dirty;
 mod disk;
-mod earlier_manuals;
 mod early_signals;
 mod edits;
 mod election;

@@ -427,8 +427,6 @@ fn a_maintenance_ends_by_itself_but_not_during_an_outage() -> Result<()> {
 #[test]
 fn a_node_without_quorum_does_not_claim_that_there_is_nothing_to_undo() -> Result<()> {
     let mut web = WebCluster::three()?;
-    // A maintenance needs a higher feature level, which cannot be raised while a node is absent.
-    web.fixture.run(1, "--yes config level 3")?;
     web.fixture.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
     web.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
     web.fixture.run(1, "--yes node drain n2")?;

@@ -176,7 +176,6 @@ fn restored_nodes_get_no_quorum_beside_the_running_cluster() -> Result<()> {
 fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
     let file = fixture.cluster.lab().directory().join("backup").display().to_string();
-    fixture.run(1, "config level 3")?;
     fixture.run(1, &format!("backup {file}"))?;
     fixture.cluster.kill_together(&[1, 2])?;
     for node in [1, 2] {

@@ -4,7 +4,7 @@
 //! The daemon creates the file in its run directory before it exits. It must not do so if it exits
 //! for any other reason, and the next daemon must delete the file.
 
-use crate::run::{cman, succeeds, with_locks};
+use crate::run::{cman, succeeds, formed};
 use anyhow::{Result, ensure};
 use cman_client::ipc::paths::REMOVED_FILE;
 use cman_e2e::{cluster::Cluster, timeout::TIMEOUT};
@@ -17,7 +17,7 @@ fn ends_with_mark(cluster: &mut Cluster, node: usize) -> Result<bool> {
 
 #[test]
 fn only_a_removed_node_has_the_mark() -> Result<()> {
-    let mut cluster = with_locks(5)?;
+    let mut cluster = formed(5)?;
     succeeds(&mut cman(&cluster, 1, "node remove n5 --yes")?)?;
     ensure!(ends_with_mark(&mut cluster, 5)?, "after its removal");
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;

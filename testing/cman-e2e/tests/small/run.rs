@@ -9,7 +9,6 @@ mod command;
 mod control_group;
 mod drain;
 mod exclusion;
-mod level;
 mod mutex_helper;
 mod options;
 mod terminal;
@@ -37,24 +36,11 @@ const NOT_OBTAINED: i32 = 75;
 /// The exit status of `cman run` if it has lost the lock while the job was running.
 const LOST: i32 = 76;
 
-/// Starts a cluster whose *feature level*, the setting that enables newer features, is 1. That does
-/// not allow locks yet.
-fn formed(nodes: usize) -> Result<Cluster> {
+/// Starts a cluster, and waits until all its nodes are members.
+pub(crate) fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(nodes))?;
     cluster.start_all()?;
     cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), TIMEOUT)?;
-    Ok(cluster)
-}
-
-/// Starts a cluster, and raises its feature level to 2, which allows locks.
-pub(crate) fn with_locks(nodes: usize) -> Result<Cluster> {
-    let cluster = formed(nodes)?;
-    succeeds(&mut cman(&cluster, 1, "config level 2")?)?;
-    for node in 1..=nodes {
-        let is_raised =
-            |cluster: &Cluster| Ok(succeeds(&mut cman(cluster, node, "config level")?)? == "2\n");
-        cluster.wait_until("the level is in force", TIMEOUT, is_raised)?;
-    }
     Ok(cluster)
 }
 

@@ -8,14 +8,14 @@
 
 use crate::{
     lock_safety::{answer, configure_service, edit},
-    run::with_locks,
+    run::formed,
 };
 use anyhow::Result;
 use cman_e2e::attempt::expect_words;
 
 #[test]
 fn the_members_refuse_the_address_of_a_node() -> Result<()> {
-    let cluster = with_locks(3)?;
+    let cluster = formed(3)?;
     let lab = cluster.lab();
     let add = |address| configure_service(&cluster, &format!("address='{address}'"));
 
@@ -38,7 +38,7 @@ fn the_members_refuse_the_address_of_a_node() -> Result<()> {
 #[test]
 fn the_command_asks_the_network() -> Result<()> {
     // Without its daemon, the third machine is like any other host in the network.
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     cluster.node_mut(3)?.kill()?;
     let lab = cluster.lab();
     lab.ip(1, &["address", "add", "10.99.0.1/24", "dev", "eth0"])?;

@@ -72,7 +72,7 @@ impl ServiceCluster {
         // Nodes can be given by name or by id, and `*` stands for all others.
         let added =
             fixture.done(2, &format!("service add web --address {address} --nodes n1,2,*"))?;
-        expect_words(&added, &["feature level rises to 2", "Service web is running on n1."])?;
+        expect_words(&added, &["Service web is running on n1."])?;
         fixture.wait_for_list(2, r#""standby":["n2","n3"]"#)?;
         Ok(fixture)
     }

@@ -5,7 +5,7 @@
 //! member. The tests check that the wait spares programs a change of membership, and that
 //! it delays nothing urgent.
 
-use crate::run::{succeeds, with_locks};
+use crate::run::{succeeds, formed};
 use anyhow::{Result, bail, ensure};
 use cman_client::{
     groups::{GroupName, Groups, Incoming},
@@ -123,7 +123,7 @@ fn pacemaker_gets_its_view_at_once() -> Result<()> {
 /// n1 is cut off, and has lost its lock. Releasing it must not hang until the wait is over (LK-07).
 #[test]
 fn the_release_of_a_lost_lock_does_not_wait() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let lock = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("job")?)?;
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     cluster.wait_formed(&[2, 3], TIMEOUT)?;

@@ -8,7 +8,7 @@ use crate::cman::{cman, done, fresh_machines, guard};
 use anyhow::{Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
-    attempt::{EXIT_ERROR, bounded, expect_words, printed, refused},
+    attempt::{bounded, expect_words, printed},
     binaries,
     cases::{Scale, WatchedCluster},
     conf::Conf,
@@ -19,19 +19,13 @@ use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
 
 #[test]
 fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
-    // The *feature level* says which features a cluster may use. Level 4 has no setting for the
-    // tolerance, so there it follows from the default timeouts.
-    for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000), ("--feature-level 4", 720)]
-    {
+    for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000)] {
         let cluster = fresh_machines(1)?;
         done(&cluster, 1, &format!("init alpha n1 {options}"))?;
         let shown: Value = done(&cluster, 1, "config tolerate --json")?.parse()?;
         ensure!(shown["tolerance_ms"] == expected_ms, "{options}: {shown}");
     }
-
-    let cluster = fresh_machines(1)?;
-    let mut too_old = cman(&cluster, 1, "init alpha n1 --tolerate 5s --feature-level 4")?;
-    refused(&mut too_old, EXIT_ERROR, &["needs feature level 5"]).map(drop)
+    Ok(())
 }
 
 /// The tolerance is long, so that a busy machine cannot stretch the pause beyond it.

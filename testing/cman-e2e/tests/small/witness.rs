@@ -182,8 +182,7 @@ fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     refused(&mut fixture.cman(1, "witness add mnt/a")?, EXIT_ERROR, &["does not begin with"])?;
     refused(&mut fixture.cman(1, "witness add s3://bucket/a")?, EXIT_ERROR, &["--credentials"])?;
     refused(&mut fixture.cman(1, "witness add /no/such/mount")?, EXIT_ERROR, &["cannot create"])?;
-    // Adding a witness would have raised the feature level of the configuration.
-    ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
+    ensure!(!fixture.run(1, "config show")?.contains("<witness"), "nothing has changed");
 
     // On n2, a private mount hides the directory.
     fs::create_dir(fixture.directory())?;

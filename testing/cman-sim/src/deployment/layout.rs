@@ -179,7 +179,7 @@ impl Layout {
 
         let guard = if self.has_guard() { guard_element(tolerance_ms) } else { String::new() };
         format!(
-            r#"<cluster name="alpha" config_version="1" feature_level="5"{tolerance}>
+            r#"<cluster name="alpha" config_version="1"{tolerance}>
 <totem token="{token_ms}"/>{arbiter}{guard}
 <fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
 <clusternodes>{nodes}</clusternodes>

@@ -82,7 +82,7 @@ impl Deployment<'_> {
             services: Covered::All,
             reason: String::new(),
         };
-        maintenance.with_outage(outage, cman_types::FeatureLevel::HIGHEST)
+        maintenance.with_outage(outage)
     }
 
     /// Begins a short maintenance, or ends the present one. The other nodes may miss that change.

@@ -65,7 +65,7 @@ fn cluster(version: u64, services: &str) -> Option<Cluster> {
         )
     };
     let text = format!(
-        "<cluster name='alpha' config_version='{version}' feature_level='2'>\
+        "<cluster name='alpha' config_version='{version}'>\
          <fence_daemon automatic='1'/>\
          <clusternodes>{}</clusternodes><services>{services}</services><fencedevices>\
          <fencedevice name='power' agent='fence_apc'/></fencedevices></cluster>",

@@ -64,7 +64,7 @@ impl Daemons {
         };
         let services: String = (0..addresses).map(service).collect();
         let conf = Conf { more: format!("<services>{services}</services>\n"), ..Conf::new(3) };
-        let root = format!("<cluster feature_level=\"5\" tolerance=\"{}\" ", TOLERANCE.as_millis());
+        let root = format!("<cluster tolerance=\"{}\" ", TOLERANCE.as_millis());
         let conf = conf.to_xml().replace("<cluster ", &root);
 
         let cluster = Cluster::in_lab(Lab::new(NODES.len())?, &conf, programs)?;

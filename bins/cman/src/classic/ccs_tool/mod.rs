@@ -13,7 +13,6 @@ use crate::{
 use cli::{AddNode, Cli, Command};
 use cman_edit::{FenceUse, NewNode};
 use cman_tool_support::{FAILED, Failure, arguments};
-use cman_types::FeatureLevel;
 use serde_json::Value;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -57,20 +56,8 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
     match command {
         Command::Check { file } => check::run(&file),
         Command::Create(cli::Create { name, nodes, two_node, file }) => {
-            // Scripts run this command on every node, so all releases must write the same file. It
-            // therefore gets the lowest feature level, which permits only what every release
-            // supports.
-            let feature_level = FeatureLevel::BASE;
             let votes_only = Vec::new();
-            create::run(&Create {
-                name,
-                nodes,
-                two_node,
-                votes_only,
-                feature_level,
-                tolerance: None,
-                file,
-            })
+            create::run(&Create { name, nodes, two_node, votes_only, tolerance: None, file })
         }
         Command::Addnode(args) => add_node(cluster, args),
         Command::Delnode { force, node } => {

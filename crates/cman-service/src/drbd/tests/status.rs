@@ -19,7 +19,7 @@ fn config(attributes: &str) -> Config {
         )
     };
     let text = format!(
-        "<cluster name='a' config_version='1' feature_level='4'><fence_daemon automatic='1'/>\
+        "<cluster name='a' config_version='1'><fence_daemon automatic='1'/>\
          <fencedevices><fencedevice name='power' agent='fence_x'/></fencedevices>\
          <clusternodes>{}{}</clusternodes><services><service name='db' nodes='n1,n2' {attributes}>\
          <drbd resource='r0'/></service></services></cluster>",

@@ -58,7 +58,7 @@ fn a_watcher_sees_nodes_come_and_go() -> Result<()> {
 /// The example `leader` leads while it holds a cluster-wide lock, here the lock `report`.
 #[test]
 fn the_lead_passes_on_when_a_daemon_leaves_or_hangs() -> Result<()> {
-    let mut cluster = crate::run::with_locks(3)?;
+    let mut cluster = crate::run::formed(3)?;
     let leader = Program::compile(&cluster, "examples/leader", Watched::No)?;
     let start = |cluster: &Cluster, node| leader.start(cluster.node(node)?, &["report"]);
     let mut first = start(&cluster, 1)?;

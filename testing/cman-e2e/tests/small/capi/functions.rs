@@ -13,11 +13,6 @@ fn alone(watched: Watched) -> Result<()> {
     for program in ["handles", "data", "device", "barriers", "threads"] {
         at_first(&cluster, watched, program, &[])?;
     }
-
-    // Locks are refused until the cluster's feature level, the setting that enables newer features,
-    // is raised.
-    at_first(&cluster, watched, "locks", &["below-the-level"])?;
-    raise_level(&cluster)?;
     at_first(&cluster, watched, "locks", &[])
 }
 

@@ -34,12 +34,6 @@ fn formed_as(conf: &Conf) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Raises the feature level of the cluster to 2, which enables locks.
-fn raise_level(cluster: &Cluster) -> Result<()> {
-    crate::run::succeeds(&mut crate::run::cman(cluster, 1, "config level 2")?)?;
-    Ok(())
-}
-
 /// Compiles a test program and runs it on node 1. It must succeed.
 fn at_first(cluster: &Cluster, watched: Watched, program: &str, arguments: &[&str]) -> Result<()> {
     let program = Program::compile(cluster, &format!("tests/{program}"), watched)?;

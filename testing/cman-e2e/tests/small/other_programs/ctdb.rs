@@ -3,7 +3,7 @@
 //! CTDB's leader is the node that holds the cluster lock, for which it runs `cman lock ctdb`. So
 //! the leadership must pass to another node when the leader loses quorum or stops.
 
-use crate::run::{requests, succeeds, with_locks};
+use crate::run::{requests, succeeds, formed};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words},
@@ -123,7 +123,7 @@ fn without(node: usize) -> Vec<usize> {
 
 #[test]
 fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let daemons = [start(&cluster, 1)?, start(&cluster, 2)?, start(&cluster, 3)?];
     let first = leader_of(&cluster, &[1, 2, 3])?;
 

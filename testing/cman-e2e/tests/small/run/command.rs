@@ -9,7 +9,7 @@
 //! options begin with the name of the lock. The last argument of `ends_with` is the expected exit
 //! status.
 
-use super::{Background, LOST, cman, ends_with, run, succeeds, with_locks};
+use super::{Background, LOST, cman, ends_with, run, succeeds, formed};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, expect_words, printed},
@@ -31,7 +31,7 @@ pub(super) fn script(cluster: &Cluster, text: &str) -> Result<Command> {
 
 #[test]
 fn the_exit_status_follows_the_conventions_of_a_shell() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // A shell reports 128 plus the number of a fatal signal, 127 for a missing program, and 126 for
     // a file that is not executable.
     ensure!(printed(&ends_with(&mut run(&cluster, 1, "job", "exit 7")?, 7)?).trim().is_empty());
@@ -43,7 +43,7 @@ fn the_exit_status_follows_the_conventions_of_a_shell() -> Result<()> {
 
 #[test]
 fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // The command copies its input, prints its arguments to the inherited descriptor 3, and sends
     // itself a SIGHUP, which it survives only if that is still ignored.
     let text = r#"trap '' HUP; echo in | cman run job -- sh -c '
@@ -59,7 +59,7 @@ fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result
 
 #[test]
 fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // The script has a mount namespace of its own, whose mounts are shared as under systemd. The
     // command prints the names of process 1 and of itself from its own `/proc`, and mounts a tmpfs.
     // Afterwards the script must still have its own `/proc`, and must see that tmpfs.
@@ -77,7 +77,7 @@ fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Resu
 /// holds a file lock, so that lock is free afterwards only if the `sleep` was killed.
 #[test]
 fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let text = "setpriv --bounding-set -sys_admin cman run job --linger 0 -- \
         flock witness setsid --fork sleep 120 && flock --nonblock witness echo free";
     let output = printed(&ends_with(&mut script(&cluster, text)?, 0)?);
@@ -86,7 +86,7 @@ fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
 
 #[test]
 fn a_namespace_is_explained_as_a_fallback_and_required_as_an_option() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let fallback = printed(&ends_with(&mut run(&cluster, 1, "job -v", "cat /proc/1/comm")?, 0)?);
     expect_words(&fallback, &["No control group", "cman-supervisor"])?;
 
@@ -97,7 +97,7 @@ fn a_namespace_is_explained_as_a_fallback_and_required_as_an_option() -> Result<
 
 #[test]
 fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // The command exits at once. A second later, its background process finds the lock still held.
     let text = "cman run job -- sh -c '(sleep 1; cman lock list) & exit 3'";
     let finished = ends_with(&mut script(&cluster, text)?, 3)?;
@@ -111,7 +111,7 @@ fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()>
 
 #[test]
 fn a_signal_ends_the_wait_for_work_in_the_background() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
 
     // The background process prints `alone` once the command itself has exited.
     let text = "(while kill -0 $$; do sleep 0.05; done; echo alone; sleep 120) &";
@@ -126,7 +126,7 @@ fn a_signal_ends_the_wait_for_work_in_the_background() -> Result<()> {
 /// A container may show a boot id of its own, or none at all.
 #[test]
 fn it_runs_with_another_boot_id_than_the_daemon_and_without_one() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // The first `cman run` sees a random boot id, and the second an empty directory.
     let text = "random=/proc/sys/kernel/random; cat $random/uuid > other &&
         mount --bind other $random/boot_id && cman run job --no-namespace -- true &&
@@ -136,7 +136,7 @@ fn it_runs_with_another_boot_id_than_the_daemon_and_without_one() -> Result<()> 
 
 #[test]
 fn it_can_be_the_first_process_of_a_container() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let text = r#"exec unshare --pid --fork --kill-child --mount-proc cman run job -- \
         sh -c 'trap "exit 9" TERM; echo holds; sleep 120 & wait'"#;
     let mut container = Background::start(&cluster, script(&cluster, text)?)?;
@@ -148,7 +148,7 @@ fn it_can_be_the_first_process_of_a_container() -> Result<()> {
 
 #[test]
 fn signals_are_forwarded() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let text = "for it in HUP INT TERM; do trap \"echo got $it\" $it; done; echo holds
         until read line; do :; done";
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", text)?)?;
@@ -170,7 +170,7 @@ fn signals_are_forwarded() -> Result<()> {
 
 #[test]
 fn a_command_that_is_ended_can_clean_up_and_its_success_does_not_count() -> Result<()> {
-    let mut cluster = with_locks(1)?;
+    let mut cluster = formed(1)?;
     let text = "trap 'sleep 0.2; echo cleaned; exit 0' TERM; echo holds; sleep 120 & wait";
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", text)?)?;
     holder.wait_for(&cluster, "holds")?;

@@ -10,7 +10,7 @@
 //!
 //! Each test runs in every cgroup hierarchy in which the current user may create a group.
 
-use super::{Background, exclusion::STUBBORN, run, succeeds, with_locks};
+use super::{Background, exclusion::STUBBORN, run, succeeds, formed};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words, cluster::Cluster, command::system_command, timeout::TIMEOUT,
@@ -80,7 +80,7 @@ impl Drop for Caller {
 
 /// Runs a test in each hierarchy, and checks that it leaves neither a process nor a group behind.
 fn in_each_hierarchy(test: impl Fn(&Cluster, &Caller) -> Result<()>) -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     for hierarchy in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd"] {
         let Some(caller) = Caller::create(hierarchy, &cluster) else {
             eprintln!("left out: this user can create no control group in {hierarchy}");

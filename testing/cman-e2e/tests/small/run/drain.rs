@@ -6,14 +6,14 @@
 
 use super::{
     Background, NOT_OBTAINED, cman, command::script, ends_with, run, succeeds, wait_for_requests,
-    with_locks,
+    formed,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::{EXIT_TIMED_OUT, expect_words, printed};
 
 #[test]
 fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
-    let cluster = with_locks(2)?;
+    let cluster = formed(2)?;
     let text = "exec cman run backup -- sh -c 'echo holds; read x; cman run step -- true'";
     let mut job = Background::start(&cluster, script(&cluster, text)?)?;
     job.wait_for(&cluster, "holds")?;
@@ -33,7 +33,7 @@ fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
 
 #[test]
 fn a_drained_node_starts_neither_new_nor_waiting_jobs() -> Result<()> {
-    let cluster = with_locks(2)?;
+    let cluster = formed(2)?;
 
     // n2 runs two jobs, and n1 waits for both locks.
     let start =
@@ -65,7 +65,7 @@ fn a_drained_node_starts_neither_new_nor_waiting_jobs() -> Result<()> {
 /// `--hold-for` keeps after its job has ended, and that of the job which runs the drain.
 #[test]
 fn a_drain_does_not_wait_for_ctdb_an_ended_job_or_its_own_job() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let ctdb = Background::start(&cluster, cman(&cluster, 1, "lock ctdb")?)?;
     let ended = Background::start(&cluster, run(&cluster, 1, "daily --hold-for 1h", "echo ran")?)?;
     // `cman lock ctdb` prints 0 when it holds its lock.

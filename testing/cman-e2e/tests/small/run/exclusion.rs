@@ -8,7 +8,7 @@
 //! Most tests are named after the fault that they cause. All nodes share one kernel, so a file lock
 //! reveals whether two jobs overlap.
 
-use super::{Background, LOST, cman, run, succeeds, wait_for_requests, with_locks};
+use super::{Background, LOST, cman, run, succeeds, wait_for_requests, formed};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{attempt::expect_words, cluster::Cluster, timeout::TIMEOUT};
 use rustix::process::{Signal, kill_process};
@@ -39,7 +39,7 @@ fn expect_lock_passes_on(
     options: &str,
     fault: impl FnOnce(&mut Cluster, &Background) -> Result<()>,
 ) -> Result<(Cluster, Background)> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let first = Background::start(&cluster, run(&cluster, 1, options, STUBBORN)?)?;
     first.wait_for(&cluster, "started")?;
     let second = Background::start(&cluster, run(&cluster, 2, options, STUBBORN)?)?;
@@ -81,7 +81,7 @@ fn freeze_with_supervisor(holder: &Background) -> Result<()> {
 /// Tests the detection itself, with two jobs whose different locks let them run at the same time.
 #[test]
 fn the_file_lock_detects_an_overlap() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let first = Background::start(&cluster, run(&cluster, 1, "one", STUBBORN)?)?;
     first.wait_for(&cluster, "started")?;
     Background::start(&cluster, run(&cluster, 1, "other", STUBBORN)?)?.wait_for(&cluster, "OVERLAP")
@@ -156,7 +156,7 @@ fn the_command_ends_before_its_children() -> Result<()> {
 
 #[test]
 fn a_frozen_waiter_does_not_keep_the_lock() -> Result<()> {
-    let cluster = with_locks(2)?;
+    let cluster = formed(2)?;
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", "echo holds; read x")?)?;
     holder.wait_for(&cluster, "holds")?;
     let frozen = Background::start(&cluster, run(&cluster, 2, "job", "echo ran")?)?;
@@ -173,7 +173,7 @@ fn a_frozen_waiter_does_not_keep_the_lock() -> Result<()> {
 /// A resource can refuse a former holder only if fencing tokens never go back (LK-02).
 #[test]
 fn tokens_grow_also_over_a_restart_of_all_nodes() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let mut tokens = Vec::new();
     for is_last in [false, true] {
         for node in [1, 2, 3, 1] {

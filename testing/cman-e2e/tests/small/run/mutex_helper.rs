@@ -3,7 +3,7 @@
 //! The helper prints one character, and keeps running for as long as it holds the lock.
 //! `other_programs::ctdb` tests it with CTDB itself.
 
-use super::{Background, cman, command::script, ends_with, wait_for_requests, with_locks};
+use super::{Background, cman, command::script, ends_with, wait_for_requests, formed};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, printed},
@@ -18,7 +18,7 @@ const ERROR: &[u8] = b"3";
 
 #[test]
 fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let failed_attempt_on_n2 = |cluster: &_| -> Result<_> {
         Ok(ends_with(&mut cman(cluster, 2, "lock ctdb")?, EXIT_ERROR)?.stdout)
     };

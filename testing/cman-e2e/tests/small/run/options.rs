@@ -3,7 +3,7 @@
 
 use super::{
     Background, NOT_OBTAINED, cman, ends_with, requests, run, succeeds, wait_for_requests,
-    with_locks,
+    formed,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 #[test]
 fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", "echo holds; read x")?)?;
     holder.wait_for(&cluster, "holds")?;
 
@@ -47,7 +47,7 @@ fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
 
 #[test]
 fn a_short_job_keeps_its_lock_for_the_given_time() -> Result<()> {
-    let cluster = with_locks(2)?;
+    let cluster = formed(2)?;
     let job = "echo done; exit 3";
     let mut first = Background::start(&cluster, run(&cluster, 1, "job --try --hold-for 1h", job)?)?;
     first.wait_for(&cluster, "done")?;
@@ -66,7 +66,7 @@ fn a_short_job_keeps_its_lock_for_the_given_time() -> Result<()> {
 
 #[test]
 fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
-    let mut cluster = with_locks(3)?;
+    let mut cluster = formed(3)?;
     // `CMAN_LOCK_TOKEN` is the fencing token, the number that identifies this grant of the lock.
     let holds = "echo holds $CMAN_LOCK_TOKEN; read secret";
     let holder = Background::start(&cluster, run(&cluster, 2, "größe", holds)?)?;
@@ -100,7 +100,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
 
 #[test]
 fn invalid_arguments_are_refused() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     // The name of a lock may have 128 bytes.
     let long = "x".repeat(129);
     for (options, words) in [

@@ -5,7 +5,7 @@
 //! Ctrl-Z must therefore not suspend a holder. The terminal echoes what the tests type, so they
 //! wait for text that only a running command can produce, such as `murmur` for the input `mur`.
 
-use super::{Background, command::script, requests, run, wait_for_requests, with_locks};
+use super::{Background, command::script, requests, run, wait_for_requests, formed};
 use anyhow::{Result, ensure};
 use cman_e2e::cluster::Cluster;
 use std::{thread::sleep, time::Duration};
@@ -24,7 +24,7 @@ fn shell(cluster: &Cluster) -> Result<Background> {
 
 #[test]
 fn the_command_reads_the_terminal_survives_ctrl_z_and_ends_by_ctrl_c() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let mut shell = shell(&cluster)?;
     // The job prints `holds`, repeats one line of input twice, and then sleeps.
     let job = r#"sh -c 'echo "$0"s; read x < /dev/tty; echo "$x$x"; exec sleep 120' hold"#;
@@ -46,7 +46,7 @@ fn the_command_reads_the_terminal_survives_ctrl_z_and_ends_by_ctrl_c() -> Result
 
 #[test]
 fn a_command_in_the_background_waits_for_the_terminal() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let mut shell = shell(&cluster)?;
     shell.type_in("cman run job -- sh -c 'read x; echo \"$x$x\"' &\n")?;
     shell.wait_for(&cluster, "use `fg`")?;
@@ -58,7 +58,7 @@ fn a_command_in_the_background_waits_for_the_terminal() -> Result<()> {
 
 #[test]
 fn a_wait_is_explained_and_can_be_suspended() -> Result<()> {
-    let cluster = with_locks(1)?;
+    let cluster = formed(1)?;
     let holder = Background::start(&cluster, run(&cluster, 1, "job", "echo holds; read x")?)?;
     holder.wait_for(&cluster, "holds")?;
 

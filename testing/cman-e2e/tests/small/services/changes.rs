@@ -128,7 +128,7 @@ fn a_service_moves_when_its_port_closes() -> Result<()> {
     let first = listen(1)?;
     let _second = listen(2)?;
     let set = fixture.done(2, "service set web --check-port 80 --check-interval 1")?;
-    expect_words(&set, &["feature level rises to 4", "running on n1"])?;
+    expect_words(&set, &["running on n1"])?;
 
     drop(first);
     fixture.expect_on(2, V4)?;

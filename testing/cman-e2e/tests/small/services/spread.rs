@@ -36,8 +36,6 @@ fn wait_for_standbys(fixture: &ServiceCluster) -> Result<()> {
 #[test]
 fn ten_services_spread_when_added_after_each_death_and_on_rebalance() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
-    // `spread_order` needs this feature level.
-    fixture.done(1, "config level 4")?;
     let add = |number: u8| format!("service add s{number} --address 10.77.0.{}", 100 + number);
     for number in 1..=10 {
         fixture.done(2, &add(number))?;

@@ -93,11 +93,11 @@ fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     add_is_refused(&fixture, &["it has data at byte 0", "dd if=/dev/zero"])?;
     ensure!(fs::read(fixture.disk_image())? == file_system, "the file system was written");
 
-    // The disk is too small. No attempt has raised the feature level, as adding a witness would.
+    // The disk is too small.
     let small = fixture.disk_image().with_extension("small");
     fixture.give_disk(1, LoopDevice::create(&small, 512 << 10)?)?;
     add_is_refused(&fixture, &["at least 1 MiB"])?;
-    ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
+    ensure!(!fixture.run(1, "config show")?.contains("<witness"), "nothing has changed");
     Ok(())
 }
 

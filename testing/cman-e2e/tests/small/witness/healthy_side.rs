@@ -82,7 +82,7 @@ fn a_node_whose_pings_are_not_answered_loses() -> Result<()> {
     for (victim, gateway) in [(1, Lab::address(GATEWAY)), (2, format!("fd77::{GATEWAY}"))] {
         fixture.run(1, &format!("{add} --ping {gateway}"))?;
         let shown = fixture.run(2, "config show")?;
-        expect_words(&shown, &["feature_level=\"4\"", &format!("ping=\"{gateway}\"")])?;
+        expect_words(&shown, &[&format!("ping=\"{gateway}\"")])?;
         expect_victim_loses(&mut fixture, victim, |lab| {
             lab.partition(&[&[victim], &[3 - victim, GATEWAY]])
         })?;

@@ -101,8 +101,7 @@ fn wrong_keys_and_a_store_with_several_winners_are_refused() -> Result<()> {
     fs::write(&keys, format!("access_key_id = {KEY_ID}\nsecret_access_key = wrong-secret\n"))?;
     let printed = refused(&mut add()?, EXIT_ERROR, &["403", "check the keys"])?;
     ensure!(!printed.contains("wrong-secret") && !printed.contains(KEY_ID), "{printed}");
-    // Adding a witness would have raised the feature level of the configuration.
-    ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
+    ensure!(!fixture.run(1, "config show")?.contains("<witness"), "nothing has changed");
     Ok(())
 }
 
@@ -154,7 +153,6 @@ fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Resu
     // Twice as long as an ordinary vote lasts.
     let outlast_the_vote = || sleep(Duration::from_secs(4));
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?;
-    fixture.run(1, "config level 3 --yes")?;
     fixture.recover()?;
     let events = fixture.cluster.node(1)?.events()?;
     let since = now_ns();

@@ -36,7 +36,6 @@ fn replacing(fixture: &WitnessCluster, node: usize, old: &str, new: &str) -> Res
 #[test]
 fn a_survivor_operates_and_its_partner_follows() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    fixture.run(1, "config level 3")?;
     fixture.run(1, "node drain n2")?;
     fixture.power_off(1)?;
     wait_alone(&fixture, 2)?;
@@ -72,7 +71,6 @@ fn a_survivor_operates_and_its_partner_follows() -> Result<()> {
 /// that it has the higher version.
 fn rivals() -> Result<WitnessCluster> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
-    fixture.run(1, "config level 3")?;
     fixture.cluster.lab_mut().cut(1, 2)?;
 
     for node in [1, 2] {

@@ -105,12 +105,9 @@ fn a_refusal_changes_nothing_and_no_value_reaches_a_report() -> Result<()> {
                   echo "$OCF_RESKEY_text" >/root/text' >app.start"#;
         cluster.machines.run_on(&PAIR, hook)?;
 
-        // The feature level in the configuration says which features the cluster may use. This
-        // cluster has level 1, and services need a higher one. A refused command must not change
-        // even that level (KP-36).
+        // A refused command must not change the configuration (KP-36).
         let config = || cluster.machines.run(OPERATOR, "cat /etc/cluster/cluster.conf");
         let before = config()?;
-        ensure!(cluster.cman("config level")?.trim() == "1", "the cluster has locks already");
         let refused = "service add bad --nodes n1,n2 --agent 'lab:daemon program=bad text=-phush1'";
         expect_words(&cluster.cman_fails(refused)?, &["returned 6: cannot use ${text}"])?;
         ensure!(config()? == before, "a refused command has changed the configuration");
