@@ -63,7 +63,6 @@ codes! {
     DtdRefused "CM0005" Error "The file has a document type declaration with entities.",
     WrongRoot "CM0006" Error "The outermost element is not `cluster`.",
     BlanksBeforeDeclaration "CM0007" Warning "Blanks stand before the XML declaration.",
-    EncodingContradicted "CM0008" Warning "The file declares an encoding that it does not have.",
     UnknownElement "CM0101" Warning "An element that cman does not know.",
     UnknownAttribute "CM0102" Warning "An attribute that cman does not know.",
     MissingElement "CM0103" Error "A compulsory element is missing.",

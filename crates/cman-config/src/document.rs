@@ -81,14 +81,6 @@ fn find_excess(source: &Source<'_>) -> Option<Diagnostic> {
     None
 }
 
-/// Reports that the file declares an encoding that it does not have.
-pub(crate) fn report_encoding(source: &Source<'_>, declared: &str, findings: &mut Findings<'_>) {
-    let at = source.text().find(declared).unwrap_or(0);
-    let message = format!("the file declares the encoding \"{declared}\", but is UTF-8");
-    let help = "write `<?xml version=\"1.0\"?>` as the first line";
-    findings.report(Code::EncodingContradicted, at..at + declared.len(), message, help);
-}
-
 /// Returns the text that is given to the parser.
 ///
 /// This is normally the text of the file. But XML forbids whitespace before `<?xml ...?>`, and

@@ -37,7 +37,7 @@ impl EditableFile {
 
     fn decode(name: &str, bytes: &[u8]) -> Result<Self, Box<Diagnostic>> {
         document::check_size(bytes)?;
-        let Decoded { text, form, .. } = encoding::decode(bytes)?;
+        let Decoded { text, form } = encoding::decode(bytes)?;
         let source = document::source(&text)?;
         let markup = document::markup(&source, &mut Findings::new(&source)).into_owned();
         Ok(Self {

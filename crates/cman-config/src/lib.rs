@@ -165,12 +165,9 @@ fn parse_or_first_problem(
     bytes: &[u8],
 ) -> Result<Result<Parsed, Diagnostics>, Box<Diagnostic>> {
     document::check_size(bytes)?;
-    let Decoded { text, contradicted, .. } = encoding::decode(bytes)?;
+    let Decoded { text, .. } = encoding::decode(bytes)?;
     let source = document::source(&text)?;
     let mut findings = Findings::new(&source);
-    if let Some(declared) = contradicted {
-        document::report_encoding(&source, &declared, &mut findings);
-    }
 
     let markup = document::markup(&source, &mut findings);
     let document = document::document(&source, &markup, &mut findings)?;

@@ -5,7 +5,7 @@
 //! tests request these locks themselves. A service's *stop time* is how long it may keep running
 //! after its node has lost the lock.
 
-use crate::run::{cman, succeeds, formed};
+use crate::run::{cman, formed, succeeds};
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
     Lock, LockSession, Socket,

@@ -4,7 +4,7 @@
 //! The daemon creates the file in its run directory before it exits. It must not do so if it exits
 //! for any other reason, and the next daemon must delete the file.
 
-use crate::run::{cman, succeeds, formed};
+use crate::run::{cman, formed, succeeds};
 use anyhow::{Result, ensure};
 use cman_client::ipc::paths::REMOVED_FILE;
 use cman_e2e::{cluster::Cluster, timeout::TIMEOUT};

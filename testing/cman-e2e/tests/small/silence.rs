@@ -5,7 +5,7 @@
 //! member. The tests check that the wait spares programs a change of membership, and that
 //! it delays nothing urgent.
 
-use crate::run::{succeeds, formed};
+use crate::run::{formed, succeeds};
 use anyhow::{Result, bail, ensure};
 use cman_client::{
     groups::{GroupName, Groups, Incoming},

@@ -3,7 +3,7 @@
 //! CTDB's leader is the node that holds the cluster lock, for which it runs `cman lock ctdb`. So
 //! the leadership must pass to another node when the leader loses quorum or stops.
 
-use crate::run::{requests, succeeds, formed};
+use crate::run::{formed, requests, succeeds};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words},

@@ -9,7 +9,7 @@
 //! options begin with the name of the lock. The last argument of `ends_with` is the expected exit
 //! status.
 
-use super::{Background, LOST, cman, ends_with, run, succeeds, formed};
+use super::{Background, LOST, cman, ends_with, formed, run, succeeds};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, expect_words, printed},

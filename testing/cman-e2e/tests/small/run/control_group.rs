@@ -10,7 +10,7 @@
 //!
 //! Each test runs in every cgroup hierarchy in which the current user may create a group.
 
-use super::{Background, exclusion::STUBBORN, run, succeeds, formed};
+use super::{Background, exclusion::STUBBORN, formed, run, succeeds};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words, cluster::Cluster, command::system_command, timeout::TIMEOUT,

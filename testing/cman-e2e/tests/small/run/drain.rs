@@ -5,8 +5,8 @@
 //! there, and the node starts no new ones until `cman node resume`.
 
 use super::{
-    Background, NOT_OBTAINED, cman, command::script, ends_with, run, succeeds, wait_for_requests,
-    formed,
+    Background, NOT_OBTAINED, cman, command::script, ends_with, formed, run, succeeds,
+    wait_for_requests,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::{EXIT_TIMED_OUT, expect_words, printed};

@@ -8,7 +8,7 @@
 //! Most tests are named after the fault that they cause. All nodes share one kernel, so a file lock
 //! reveals whether two jobs overlap.
 
-use super::{Background, LOST, cman, run, succeeds, wait_for_requests, formed};
+use super::{Background, LOST, cman, formed, run, succeeds, wait_for_requests};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{attempt::expect_words, cluster::Cluster, timeout::TIMEOUT};
 use rustix::process::{Signal, kill_process};

@@ -3,7 +3,7 @@
 //! The helper prints one character, and keeps running for as long as it holds the lock.
 //! `other_programs::ctdb` tests it with CTDB itself.
 
-use super::{Background, cman, command::script, ends_with, wait_for_requests, formed};
+use super::{Background, cman, command::script, ends_with, formed, wait_for_requests};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, printed},

@@ -2,8 +2,7 @@
 //! of `cman lock list`.
 
 use super::{
-    Background, NOT_OBTAINED, cman, ends_with, requests, run, succeeds, wait_for_requests,
-    formed,
+    Background, NOT_OBTAINED, cman, ends_with, formed, requests, run, succeeds, wait_for_requests,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::{

@@ -5,7 +5,7 @@
 //! Ctrl-Z must therefore not suspend a holder. The terminal echoes what the tests type, so they
 //! wait for text that only a running command can produce, such as `murmur` for the input `mur`.
 
-use super::{Background, command::script, requests, run, wait_for_requests, formed};
+use super::{Background, command::script, formed, requests, run, wait_for_requests};
 use anyhow::{Result, ensure};
 use cman_e2e::cluster::Cluster;
 use std::{thread::sleep, time::Duration};
