@@ -40,13 +40,16 @@ impl Machines {
 
         let can_write = |host: usize| {
             // Besides services, the simulator has plain programs that write without a lock. They
-            // stand for clusters below feature level 3, which have a known gap. Suppose that a
-            // fenced node rejoins, and that all daemons that saw it return are later absent or
-            // restarted. The others then still regard it as fenced. So these writes count only if
-            // the observer's view has one of the daemons with which the writing node last had
-            // quorum (FR-13). See "Below level 3" in `docs/manual/releases.md`.
-            let mut last_quorum = self.machines[host].writes_with.iter().flatten();
-            self.has_writing_service(host) || last_quorum.any(|member| view.contains(member))
+            // begin as soon as their node has quorum, without `cman wait --fenced`. Until the
+            // members have stored that a fenced node is back, they forget its return if all daemons
+            // that saw it restart (FR-18). So during that time, its writes count only if the
+            // observer's view has one of the daemons with which it last had quorum.
+            let machine = &self.machines[host];
+            let is_return_known = |last_quorum: &Vec<_>| {
+                machine.is_join_stored || last_quorum.iter().any(|member| view.contains(member))
+            };
+            self.has_writing_service(host)
+                || machine.writes_with.as_ref().is_some_and(is_return_known)
         };
         let mut fenced =
             status.with(Standing::Fenced).filter_map(|entry| world.host_of(entry.node));

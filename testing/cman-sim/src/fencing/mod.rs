@@ -84,6 +84,8 @@ struct Machine {
     /// If the plain programs are writing, the members with which the node last had quorum. These
     /// programs start when the node has quorum, and never stop by themselves.
     writes_with: Option<Vec<MemberId>>,
+    /// Whether the members in `writes_with` have stored that the node has joined them.
+    is_join_stored: bool,
     /// The fence service, which fences other nodes.
     service: Option<Service>,
     guard: Option<SimulatedGuard>,
@@ -393,11 +395,14 @@ impl Machines {
         // Without a `cluster.conf`, the plain programs start to write when the node has quorum.
         let host = &world.hosts[index];
         let parsed = host.in_force().parsed();
-        if status.is_some_and(|status| status.quorate)
+        if let Some(status) = status
+            && status.quorate
             && !machine.is_cut_from_storage
             && parsed.is_none()
         {
             machine.writes_with = host.view().map(|view| view.ids().collect());
+            machine.is_join_stored =
+                status.is_synced && status.of(host.node).is_some_and(|own| !own.is_awaited);
         }
 
         let has_guard =
