@@ -17,7 +17,7 @@ use cman_service::{KeeperConfig, keeper::should_fail_back, reports::Reports};
 use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
-const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// How many attempts in a row must fail before that is logged. A restart of the daemon causes
 /// fewer.
 const SILENT_FAILURES_MAX: u32 = 30;

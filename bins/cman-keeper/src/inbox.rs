@@ -8,18 +8,13 @@ use crate::{
     check::Outcome,
     drbd::{Call, Caller},
     shortage::Shortage,
+    table::TableView,
 };
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_service::{
-    Input, KeeperConfig, Peers,
-    drbd::{DrbdInput, PartnerView},
-    inquiry::Line,
-    keeper::{DiskState, Notices},
-};
-use cman_types::lock::LockName;
+use cman_service::{Input, KeeperConfig, drbd::DrbdInput, inquiry::Line, keeper::DiskState};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     io,
     sync::{Arc, mpsc::Sender},
 };
@@ -44,11 +39,10 @@ pub(crate) enum Message {
     /// A report about the systemd units of a slot. `orders` is how many of the slot's orders, such
     /// as starts and stops, had been carried out by then. It reveals an outdated report.
     Units { slot: u64, orders: u64, input: Input },
-    /// What the other nodes report about each service, and about their copies of its DRBD resource.
-    Peers { peers: BTreeMap<LockName, Peers>, partners: BTreeMap<String, PartnerView> },
-    /// The notices that other nodes publish for all keepers have changed, such as the warning that
-    /// quorum is about to end.
-    Notices(Notices),
+    /// What the table of locks shows has changed. `None` means that it cannot be read any more.
+    Table(Option<TableView>),
+    /// A command waits until the keeper acts on this version of the configuration, or a later one.
+    VersionAwaited { version: u64, reply: Sender<Vec<Line>> },
     /// A result for the DRBD resource of this slot.
     Drbd { slot: u64, input: DrbdInput },
     /// A process is waiting for the keeper's permission to let DRBD go on without its peer, or to

@@ -8,7 +8,7 @@
 //!
 //! This thread has to stop a service in time when its lock is lost, so it never waits for another
 //! process. Background threads do that, and report with a [`Message`]. The *units thread* talks to
-//! systemd, and the *table thread* polls the daemon's table of all lock requests.
+//! systemd, and the *table thread* follows the daemon's table of all lock requests.
 
 use crate::{
     Cli, Result, daemon, drbd,
@@ -21,7 +21,7 @@ use crate::{
     slot::{Resources, Slot},
     steps::Stores,
     stored_marks::{FAILED_STARTS, FAILED_STOPS, StoredMarks},
-    table::{Interest, Table},
+    table::{self, TableView},
     units::{Command, Units},
 };
 use cman_client::locks::{LockChange, LockEvent};
@@ -32,6 +32,7 @@ use cman_io::{
 use cman_service::{
     Action, Input, Reconciler, Service, Work,
     drbd::DrbdInput,
+    inquiry::Line,
     keeper::{Notices, ProbeKind},
 };
 use cman_types::{Instant, text::one_line};
@@ -40,7 +41,7 @@ use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-use std::{collections::BTreeSet, fs, thread, time::Duration};
+use std::{collections::BTreeSet, fs, sync::mpsc::Sender, thread, time::Duration};
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
@@ -63,8 +64,10 @@ enum ServiceList {
 /// The state of the main thread.
 struct Keeper {
     resources: Resources,
-    /// The thread that polls the daemon's table of locks.
-    table: Table,
+    /// What the daemon's table of locks shows, unless it cannot be read.
+    table: Option<TableView>,
+    /// The commands that wait until the keeper acts on some version of the configuration.
+    awaited_versions: Vec<(u64, Sender<Vec<Line>>)>,
     /// Kills this process if the main thread freezes, since it would keep its locks for ever
     /// (KP-13).
     timer: KillTimer,
@@ -139,8 +142,10 @@ impl Keeper {
         thread::Builder::new().spawn(move || daemon::follow(&run_dir, &daemon_outbox))?;
 
         let units = Units::start(cli.block_list.clone(), stores.clone(), outbox.clone())?;
+        table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?;
         let keeper = Self {
-            table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
+            table: None,
+            awaited_versions: Vec::new(),
             resources: Resources {
                 run_dir: cli.run_dir.clone(),
                 session: None,
@@ -197,7 +202,7 @@ impl Keeper {
         self.poll_network()?;
         self.repair_files();
         self.sweep();
-        self.update_table_thread();
+        self.confirm_versions();
         Ok(())
     }
 
@@ -230,20 +235,12 @@ impl Keeper {
         self.follow_configuration()
     }
 
-    /// Tells the table thread how far the configuration has been applied, and what to poll for.
-    /// *Questions* come from `cman` commands, and *peers* are the reports of the other nodes about
-    /// a service.
-    fn update_table_thread(&self) {
-        self.table.set_version(self.reconciler.version());
-        let needs_table = |slot: &Slot| slot.service.needs_peers() || slot.drbd.is_some();
-        if self.slots.iter().any(needs_table) {
-            self.table.set_interest(Interest::QuestionsAndPeers);
-        } else if self.has_had_service {
-            self.table.set_interest(Interest::Questions);
-        } else if self.reconciler.next_sweep().is_some() {
-            // A sweep is scheduled once the daemon is connected and the configuration is known.
-            // This keeper has never had a service, so slow polling is enough.
-            self.table.set_interest(Interest::RareQuestions);
+    /// Answers the commands that have been waiting for the configuration on which this round has
+    /// acted.
+    fn confirm_versions(&mut self) {
+        let Some(current) = self.reconciler.version() else { return };
+        for (_, reply) in self.awaited_versions.extract_if(.., |(version, _)| *version <= current) {
+            let _too_late = reply.send(Vec::new());
         }
     }
 
@@ -368,20 +365,14 @@ impl Keeper {
                     slot.on_units(orders, input, &self.resources);
                 }
             }
-            Message::Peers { mut peers, mut partners } => {
-                let now = clock::now();
-                for Slot { service, lock, .. } in &mut self.slots {
-                    service.handle(now, Input::Peers(peers.remove(lock).unwrap_or_default()));
-                    let partner = partners.remove(&service.work().name).unwrap_or_default();
-                    service.handle(now, Input::Drbd(DrbdInput::Table(partner)));
+            Message::Table(table) => {
+                if let Some(table) = &table {
+                    self.follow_notices(&table.notices)?;
                 }
+                self.table = table;
             }
-            Message::Notices(notices) => {
-                self.broadcast(|work| Some(notices.input_for(&work.name)));
-                if self.reconciler.set_quorum_ending(notices.is_quorum_ending) {
-                    self.follow_configuration()?;
-                }
-                self.notices = notices;
+            Message::VersionAwaited { version, reply } => {
+                self.awaited_versions.push((version, reply));
             }
             Message::Drbd { slot: number, input } => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
@@ -435,6 +426,18 @@ impl Keeper {
                 self.broadcast(|_| Some(Input::KeeperEnds));
                 self.report_exit();
             }
+        }
+        Ok(())
+    }
+
+    fn follow_notices(&mut self, notices: &Notices) -> Result<()> {
+        if *notices == self.notices {
+            return Ok(());
+        }
+        self.notices.clone_from(notices);
+        self.broadcast(|work| Some(notices.input_for(&work.name)));
+        if self.reconciler.set_quorum_ending(notices.is_quorum_ending) {
+            self.follow_configuration()?;
         }
         Ok(())
     }
@@ -551,6 +554,8 @@ impl Keeper {
         let wall_seconds = clock::wall().as_secs();
         self.broadcast(|_| Some(Input::WallClock(wall_seconds)));
 
+        self.pass_on_table();
+
         let mut actions = Vec::new();
         // The lease is read once, and this caches the result for the other services.
         let mut lease = None;
@@ -569,6 +574,22 @@ impl Keeper {
         }
         self.repeat_announcement();
         Ok(())
+    }
+
+    /// Tells the services whose decisions depend on the other nodes what those nodes report.
+    fn pass_on_table(&mut self) {
+        let Some(table) = &self.table else { return };
+        let now = clock::now();
+        for Slot { service, lock, drbd, .. } in &mut self.slots {
+            if service.needs_peers() {
+                let peers = table.peers.get(lock).cloned().unwrap_or_default();
+                service.handle(now, Input::Peers(peers));
+            }
+            if drbd.is_some() {
+                let partner = table.partners.get(&service.work().name).copied().unwrap_or_default();
+                service.handle(now, Input::Drbd(DrbdInput::Table(partner)));
+            }
+        }
     }
 
     /// Sends the next queued repetition of an address announcement, such as a gratuitous ARP.

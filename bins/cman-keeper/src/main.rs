@@ -13,7 +13,8 @@
 //! | thread | what it waits for | what it sends to the main thread |
 //! |---|---|---|
 //! | units | systemd, and changes of the mount table | `Units` |
-//! | table | the daemon's table of locks, which it polls | `Peers`, `Notices`, `Requested` |
+//! | table | changes of the daemon's table of locks | `Table`, `Requested`, `VersionAwaited` |
+//! | one for each answer to a command | the lines of the answer | |
 //! | daemon events | changes of configuration, quorum and membership | `Configured`, `Merged` |
 //! | connection | a daemon that accepts a lock session | `Configured`, `Connected`, `Removed` |
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
@@ -27,8 +28,8 @@
 //! grants and other lock events bypass the queue: the main thread reads them from its lock session.
 //!
 //! In the other direction, the main thread sends a [`units::Command`] to the units thread through
-//! a channel, and sets two shared variables for the table thread. The table thread uses the same
-//! channel to pass on questions from the `cman` tool, each with a channel for the reply.
+//! a channel. The table thread uses the same channel to pass on questions from the `cman` tool,
+//! each with a channel for the reply.
 //!
 //! The units thread in turn starts workers for mounts and OCF agents, which can take minutes. They
 //! report back to it, not to the main thread.
@@ -46,6 +47,7 @@
 //! | [`mounts`] | the mounts of the kernel |
 //! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
+//! | [`bulletin`] | a message to the other nodes that is kept up to date |
 //! | [`check`] | health checks |
 //! | [`unit_log`] | reads the journal of a failed unit |
 //! | [`guard`] | a guard that has died, and a watchdog that fails to reset the machine |
@@ -63,6 +65,7 @@
 //! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md` and `docs/spec/steps.md`.
 #![forbid(unsafe_code)]
 
+mod bulletin;
 mod check;
 mod child;
 mod daemon;

@@ -4,12 +4,10 @@
 //! cluster-wide lock. Before its units start, the slot writes a *record* of them, from which the
 //! next keeper can stop them after a crash, and then the *permits*, without which systemd refuses
 //! to start them.
-//!
-//! Lock requests also serve to publish information, such as warnings: every node can read all
-//! requests in the daemon's table of locks, and they disappear with their author.
 
 use crate::{
     Result,
+    bulletin::Bulletin,
     check::{Check, Outcome, Runs},
     daemon, disk_probe,
     drbd::{Call, Caller, CopyIo},
@@ -30,11 +28,9 @@ use cman_client::{
 };
 use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{
-    Action, Input, Service, drbd::DrbdInput, failures, keeper::ProbeKind, past_fencing, reports,
-    warnings,
-};
-use cman_types::{Instant, lock::LockTerms};
+use cman_reports::{Content, ServiceReport};
+use cman_service::{Action, Input, Service, details::Details, drbd::DrbdInput, keeper::ProbeKind};
+use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
 
@@ -81,17 +77,9 @@ pub(crate) struct Slot {
     refusal: String,
     /// Present if the service uses DRBD.
     pub(crate) drbd: Option<CopyIo>,
-    /// The requests that publish the warnings about the service.
-    warning_requests: Vec<RequestId>,
-    /// The requests that publish the pause after a failure.
-    pause_requests: Vec<RequestId>,
-    /// The requests that publish the log of a failed unit.
-    log_requests: Vec<RequestId>,
-    /// The requests that publish an interruption of the service.
-    interruption_requests: Vec<RequestId>,
-    /// The requests that publish that some node has asked to be fenced, because the service failed
-    /// to stop there (KP-44).
-    fencing_requests: Vec<RequestId>,
+    /// What the other nodes have been told about the service, besides its state.
+    details: Details,
+    details_bulletin: Bulletin,
     /// The number of the pending read of a failed unit's log, while its result is still wanted.
     log_reading: Option<u64>,
     /// The daemon's message that this node holds the lock, until the lock is lost or released.
@@ -117,13 +105,10 @@ impl Slot {
             number,
             lock: LockName::of_service(&service.work().name)?,
             drbd: service.work().drbd().map(|resource| CopyIo::new(number, resource)),
+            details: Details::new(&service.work().name),
+            details_bulletin: Bulletin::default(),
             service,
             request: None,
-            warning_requests: Vec::new(),
-            pause_requests: Vec::new(),
-            log_requests: Vec::new(),
-            interruption_requests: Vec::new(),
-            fencing_requests: Vec::new(),
             log_reading: None,
             grant: None,
             token: 0,
@@ -156,11 +141,8 @@ impl Slot {
     /// Forgets all requests and the grant, which have ended with the connection to the daemon.
     pub(crate) fn disconnect(&mut self, now: Instant) {
         self.request = None;
-        self.warning_requests.clear();
-        self.pause_requests.clear();
-        self.log_requests.clear();
-        self.interruption_requests.clear();
-        self.fencing_requests.clear();
+        self.details = Details::new(&self.service.work().name);
+        self.details_bulletin = Bulletin::default();
         self.log_reading = None;
         self.grant = None;
         if let Some(drbd) = &mut self.drbd {
@@ -248,8 +230,7 @@ impl Slot {
         if self.log_reading == Some(number)
             && let Some(session) = &mut resources.session
         {
-            let terms = failures::log_terms(&self.service.work().name, log);
-            replace_requests(session, &mut self.log_requests, terms);
+            self.change_details(session, |details| details.set_log(log));
         }
     }
 
@@ -428,44 +409,30 @@ impl Slot {
         let lock = self.lock.clone();
         let Some(session) = &mut resources.session else { return };
         match (action, self.request) {
-            (Action::Request { rank, obstacle }, _) => {
-                let terms = self.service.request_terms(lock, rank, obstacle);
-                self.request = session.request(terms).ok();
-            }
-            (Action::Occupy(note), former) => {
-                // This request keeps every node from getting the lock, for example while something
-                // else here uses the service's disk. It is made before the former request is
-                // released, so that no other node gets the lock in between.
-                self.request = session.request(reports::occupying_terms(lock, note)).ok();
+            (Action::Request(offer), former) => {
+                self.request = session.request(self.service.request_terms(lock, &offer)).ok();
                 if let Some(id) = former {
                     drop(session.release(id));
                 }
                 self.grant = None;
             }
-            (Action::Describe(state), Some(id)) => drop(session.describe(id, &state.to_string())),
-            (Action::Warn(texts), _) => {
-                let service = &self.service.work().name;
-                let terms =
-                    texts.into_iter().filter_map(|text| warnings::terms(service, text).ok());
-                replace_requests(session, &mut self.warning_requests, terms);
+            (Action::Describe(state), Some(id)) => {
+                drop(session.amend(id, ServiceReport::Holder(state).to_payload()));
+            }
+            (Action::Warn(warnings), _) => {
+                self.change_details(session, |details| details.set_warnings(warnings));
             }
             (Action::ShowPause(pause), _) => {
-                let service = &self.service.work().name;
-                let terms = pause.and_then(|pause| failures::pause_terms(service, pause));
-                replace_requests(session, &mut self.pause_requests, terms);
+                self.change_details(session, |details| details.pause = pause);
             }
             (Action::ShowInterruption(interruption), _) => {
-                let service = &self.service.work().name;
-                let terms = interruption.and_then(|interruption| interruption.terms(service));
-                replace_requests(session, &mut self.interruption_requests, terms);
+                self.change_details(session, |details| details.interruption = interruption);
             }
             (Action::ShowFencing(is_shown), _) => {
-                let service = &self.service.work().name;
-                let terms = if is_shown { past_fencing::terms(service) } else { None };
-                replace_requests(session, &mut self.fencing_requests, terms);
+                self.change_details(session, |details| details.has_caused_fencing = is_shown);
             }
             (Action::ShowLog(unit), _) => {
-                replace_requests(session, &mut self.log_requests, []);
+                self.change_details(session, |details| details.set_log(""));
                 self.log_reading = None;
                 if let Some(unit) = unit {
                     let number = resources.next_number();
@@ -489,6 +456,14 @@ impl Slot {
             }
             // Without a request, there is nothing to describe or release.
             _ => {}
+        }
+    }
+
+    fn change_details(&mut self, session: &mut LockSession, change: impl FnOnce(&mut Details)) {
+        let before = self.details.clone();
+        change(&mut self.details);
+        if self.details != before {
+            self.details_bulletin.replace(session, self.details.to_request());
         }
     }
 
@@ -560,18 +535,5 @@ impl Slot {
     fn new_check(&self, command: Option<String>, port: Option<u16>, timeout: Duration) -> Check {
         let token = self.grant.map_or(0, |grant| grant.token);
         Check::new(command, port, timeout, self.service.work(), token)
-    }
-}
-
-/// Replaces the requests that publish some information. The new ones are made before the old ones
-/// are released, so that readers never see a gap.
-pub(crate) fn replace_requests(
-    session: &mut LockSession,
-    requests: &mut Vec<RequestId>,
-    new: impl IntoIterator<Item = LockTerms>,
-) {
-    let new = new.into_iter().filter_map(|terms| session.request(terms).ok()).collect();
-    for id in std::mem::replace(requests, new) {
-        drop(session.release(id));
     }
 }

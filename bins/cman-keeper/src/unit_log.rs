@@ -6,7 +6,7 @@ use crate::{
     inbox::{Message, Outbox},
 };
 use cman_io::waker::Waker;
-use cman_service::failures::LOG_LINES_MAX;
+use cman_service::details::LOG_LINES_MAX;
 use std::{io, iter, process::Command, thread, time::Duration};
 
 /// The journal may receive the last output of a process after systemd has reported its end.

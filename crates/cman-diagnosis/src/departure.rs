@@ -20,8 +20,9 @@ use cman_ipc::{
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
+use cman_reports::HolderState;
 use cman_service::reports::{self, Report, Reports};
-use cman_types::{NodeId, NodeSet, holder_state::HolderState};
+use cman_types::{NodeId, NodeSet};
 use cman_verdict::losses::Loss;
 use core::fmt;
 
@@ -285,6 +286,7 @@ impl DepartureFacts<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_reports::{Content, ServiceReport};
     use cman_types::lock::{LockKind, LockName, LockTerms};
 
     /// Only a stuck service with fencing needs its node to be fenced (KP-06, LK-16).
@@ -296,9 +298,8 @@ mod tests {
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
         let node = NodeId::new(1).unwrap();
         let is_stuck = |kind, token| {
-            let note = HolderState::Stuck("busy".to_owned()).to_string();
-            let terms =
-                LockTerms { kind, note, ..LockTerms::new(LockName::of_service("web").unwrap()) };
+            let report = ServiceReport::Holder(HolderState::Stuck("busy".to_owned()));
+            let terms = report.to_request(LockName::of_service("web").unwrap(), kind, 0);
             let locks = [ListedLock { node, terms, token: Some(token), hindrance: None }];
             stuck_service(&config, &locks, node).is_some()
         };
@@ -327,7 +328,7 @@ mod tests {
             let terms = LockTerms {
                 kind: LockKind::FencedUnit,
                 is_candidate: !state.is_ending(),
-                note: state.to_string(),
+                payload: ServiceReport::Holder(state).to_payload(),
                 ..LockTerms::new(LockName::of_service("web").unwrap())
             };
             let node = NodeId::new(id).unwrap();
@@ -335,11 +336,11 @@ mod tests {
         };
         let old_token = 7;
         let locks = [
-            holder(1, old_token, HolderState::Stuck("busy".into())),
             holder(2, old_token + 1, HolderState::Running),
+            holder(1, old_token, HolderState::Stuck("busy".into())),
         ];
 
-        assert_eq!(stuck_service(&config, &locks, locks[0].node), Some("web"));
-        assert_eq!(stuck_service(&config, &locks, locks[1].node), None);
+        assert_eq!(stuck_service(&config, &locks, locks[1].node), Some("web"));
+        assert_eq!(stuck_service(&config, &locks, locks[0].node), None);
     }
 }

@@ -8,8 +8,9 @@
 //! Each node that begins to leave sends a *notice*, which all members receive in the same order.
 
 use crate::departure::DepartureFacts;
+use cman_reports::HolderState;
 use cman_service::reports::{self, Report};
-use cman_types::{NodeSet, holder_state::HolderState};
+use cman_types::NodeSet;
 use core::time::Duration;
 
 /// The limit of a wait without progress, such as a change of the members. The wait needs a limit,

@@ -150,6 +150,7 @@ impl Request {
             Self::Assessment
             | Self::DaemonMetrics
             | Self::Diagnosis
+            | Self::LockChanges { .. }
             | Self::LockList { .. }
             | Self::MemberEvents
             | Self::Outages
@@ -286,7 +287,7 @@ impl KeeperRequest {
             // Requests for reserved lock names serve as internal messages, which make the programs
             // that run services execute commands. Locks of any kind other than `Process` belong to
             // services, and can stay blocked indefinitely.
-            Self::Acquire { terms, .. }
+            Self::Acquire { terms, .. } | Self::AcquireWithPayload { terms, .. }
                 if terms.name.is_reserved() || terms.kind != LockKind::Process =>
             {
                 Permission::Internal
@@ -297,9 +298,11 @@ impl KeeperRequest {
 
     const fn usual_permission(&self) -> Permission {
         match self {
-            Self::Acquire { .. } | Self::Describe { .. } | Self::Release { .. } => {
-                Permission::Coordination
-            }
+            Self::Acquire { .. }
+            | Self::AcquireWithPayload { .. }
+            | Self::Amend { .. }
+            | Self::Describe { .. }
+            | Self::Release { .. } => Permission::Coordination,
             Self::Sweep { .. } => Permission::Internal,
         }
     }

@@ -9,9 +9,10 @@ use crate::{
     error::ErrorReply,
     ids,
 };
+use bytes::Bytes;
 use cman_types::{
     NodeId,
-    lock::{LockKind, LockName, LockTerms, MoveTarget},
+    lock::{LockKind, LockName, LockTerms, MoveTarget, Payload},
 };
 use postcard::Result;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,22 @@ messages! {
             /// The locks whose services have not stopped yet.
             remaining: Vec<LockName>,
         } = 0x00a3 => LOCK_SWEEP,
+        /// Like `Acquire`, for a request that has a payload.
+        AcquireWithPayload {
+            /// The number of the request.
+            id: u64,
+            /// What is requested.
+            terms: LockTerms,
+            /// The payload, which the encoding of the terms leaves out.
+            payload: Payload,
+        } = 0x00a8 => LOCK_ACQUIRE_WITH_PAYLOAD,
+        /// Replace the payload of a request. One that is too large is ignored.
+        Amend {
+            /// The number of the request.
+            id: u64,
+            /// The payload.
+            payload: Payload,
+        } = 0x00a9 => LOCK_AMEND,
     } kinds in request_kinds
 }
 
@@ -155,8 +172,9 @@ impl core::fmt::Display for Hindrance {
     }
 }
 
-/// One request in the list of locks. For each lock the list has the holders first, then the waiting
+/// One request in the list of locks. For each lock the list has the holder first, then the waiting
 /// requests in the order in which they would get it, and last those that are not candidates for it.
+/// After a split has healed, a lock can have several holders. The one that will remain is the first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedLock {
     /// The node of the program.
@@ -180,8 +198,53 @@ pub struct LockListChunk {
     pub last: bool,
 }
 
-fields!(LockListChunk { requests, last });
-fields!(LockTerms { name, kind, rank, is_try, is_candidate, is_occupied, note });
+/// The payloads follow the other fields, so that a client which has no use for them ignores them.
+impl Field for LockListChunk {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        let to = self.last.write(self.requests.write(to)?)?;
+        self.requests.iter().try_fold(to, |to, request| request.terms.payload.write(to))
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        let mut chunk = Self { requests: Field::read(body)?, last: Field::read(body)? };
+        for request in &mut chunk.requests {
+            request.terms.payload = Field::read(body)?;
+        }
+        Ok(chunk)
+    }
+}
+
+/// The terms without their payload, which the messages that have one carry in a field of its own.
+impl Field for LockTerms {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        let to = self.kind.write(self.name.write(to)?)?;
+        let flags = (self.is_try, self.is_candidate, self.is_occupied);
+        postcard::to_extend(&(self.rank, flags, &self.note), to)
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        Ok(Self {
+            name: Field::read(body)?,
+            kind: Field::read(body)?,
+            rank: Field::read(body)?,
+            is_try: Field::read(body)?,
+            is_candidate: Field::read(body)?,
+            is_occupied: Field::read(body)?,
+            note: Field::read(body)?,
+            payload: Payload::default(),
+        })
+    }
+}
+
+impl Field for Payload {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        postcard::to_extend(self.as_bytes(), to)
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        Bytes::read(body).map(|bytes| Vec::from(bytes).into())
+    }
+}
 
 impl Field for LockName {
     fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {

@@ -56,6 +56,8 @@ messages! {
         Key(value: KeyValue) = kind::REPLY | kind::KEY_GET,
         /// The next key in a listing of the key map, without its value.
         KeyEntry(entry: KeyEntry) = kind::REPLY | kind::KEY_NEXT,
+        /// A number that changes whenever the table of locks does.
+        LockChanges(count: u64) = kind::REPLY | kind::LOCK_CHANGES,
         /// A part of the list of requests for locks.
         LockList(chunk: LockListChunk) = kind::REPLY | kind::LOCK_LIST,
         /// A part of the latest log lines, oldest first.

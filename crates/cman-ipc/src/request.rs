@@ -69,6 +69,13 @@ messages! {
             /// Whether to leave despite objections of clients or a view change.
             force: bool,
         } = 0x0020 => LEAVE,
+        /// Wait until the table of locks has changed -> `LockChanges`. That may take any time.
+        LockChanges {
+            /// Whether every lock counts, and not only what concerns services.
+            is_for_all: bool,
+            /// The count in the last reply, or 0 to get the present count at once.
+            seen: u64,
+        } = 0x00a7 => LOCK_CHANGES,
         /// The requests of all members for locks -> `LockList`, in chunks.
         LockList {
             /// Only locks whose names begin with this are listed.

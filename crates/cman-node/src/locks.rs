@@ -121,4 +121,10 @@ impl Node {
     pub const fn service_changes(&self) -> u64 {
         self.replicated.service_changes()
     }
+
+    /// A number that changes whenever any lock may have changed.
+    #[must_use]
+    pub const fn lock_changes(&self) -> u64 {
+        self.replicated.lock_changes()
+    }
 }

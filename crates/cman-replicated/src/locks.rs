@@ -16,8 +16,9 @@
 //!
 //! - A *keeper* is a client that requests a lock, and runs *work* under it: an address, a process,
 //!   or a systemd unit. A *fenced unit* is a unit whose service uses fencing.
-//! - A *candidate* is a request that may win. Other requests only serve to show their *note*, a
-//!   short text, or to *occupy* a lock, which keeps everybody else from getting it.
+//! - A *candidate* is a request that may win. Other requests only serve to carry a *note* for
+//!   operators or a *payload* for cman's programs, or to *occupy* a lock, which keeps everybody
+//!   else from getting it.
 //! - The *grant* is the event that tells a keeper that it holds the lock. It carries a *fencing
 //!   token*, a number that is higher for each new holder (LK-02).
 //! - A *revoked* holder keeps the lock until it has stopped its work cleanly. A holder that has
@@ -57,7 +58,7 @@ use cman_types::NodeId;
 use cman_wire::choice;
 
 pub use cman_ipc::locks::{Grant, Hindrance, ListedLock};
-pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
+pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget, Payload};
 pub use former_work::WorkId;
 pub(crate) use gate::FencingFacts;
 pub use gate::{LockRules, wait_after_loss};
@@ -94,6 +95,13 @@ pub enum LockRequest {
         /// The new note, which all members see. It is cut off if it is too long.
         note: String,
     },
+    /// Replace the payload of a request.
+    Amend {
+        /// The id that was given to `Acquire`.
+        id: u64,
+        /// The new payload, which all members see. It is ignored if it is too large.
+        payload: Payload,
+    },
     /// Release the locks that earlier keepers of services have left on this node, because their
     /// work has now been stopped (LK-07).
     Sweep {
@@ -114,6 +122,7 @@ choice!(LockRequest {
     3 = Describe { id, note },
     4 = Sweep { remaining },
     5 = Move { name, target },
+    6 = Amend { id, payload },
 });
 
 /// What has happened to a request of a client.
@@ -150,6 +159,9 @@ pub enum LockError {
     /// The node has too many requests.
     #[error("this node has {} requests for locks already", cman_types::lock::REQUESTS_MAX)]
     TooMany,
+    /// The payload exceeds its limit.
+    #[error("the request is too large")]
+    TooLarge,
     /// The client has another request with the same id.
     #[error("another request of this connection has the same number")]
     NumberInUse,

@@ -1,31 +1,23 @@
 //! Questions that commands ask the keepers of all nodes, and their answers (KP-16). The *keeper* is
 //! the program that runs the services of a node.
 //!
-//! Questions and answers travel as [lock requests that can never win](cman_types::lock_message),
-//! with their text in the *note* of the request. That way they reach members of every release, and
-//! vanish when their connection closes. This module converts a question into such requests, and
-//! back. A *trial* asks whether a change would work, before it is written into the configuration.
+//! A command publishes its [`Question`] in the table of locks, under a name of its own. Each keeper
+//! publishes its [`Answer`] under the same name. Both vanish when their connection closes. A *trial*
+//! asks whether a change would work, before it is written into the configuration.
 
 use crate::{
     steps::Trial,
     units::{Composition, Remark},
 };
-use cman_types::{
-    NodeId,
-    lock::{BadLockName, INTERNAL_PREFIX, LockName, LockTerms, NOTE_BYTES_MAX},
-    lock_message::{InquiryPart, QuestionKind},
+use cman_reports::{Content, Topic, clause};
+use core::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
 };
-use core::{net::IpAddr, time::Duration};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-
-pub use cman_types::lock_message::AnswerLine as Line;
-
-/// The names of all these requests have this beginning, which the lock of no service has.
-pub const PREFIX: &str = INTERNAL_PREFIX;
 
 /// What a command asks.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// What belongs to the systemd unit with this name, and could it start? Before it answers, the
     /// keeper updates the drop-ins that keep the units of services from being started by hand.
@@ -42,13 +34,18 @@ pub enum Question {
     Steps(Trial),
     /// Would the shell of a check find the program with this name or path?
     Program(String),
-    /// Does this health check pass? The node that runs the service answers, unless
-    /// [`CheckTrial::client`] names another one.
+    /// Does this health check pass? The node that runs the service answers.
     Check(CheckTrial),
+    /// Can a client on another node connect to the service?
+    Connect(ConnectTrial),
     /// Which mounts of the service with this name does a process use?
     MountUse(String),
-    /// The node may start the service with this name once, even if its copy is out of date (DR-08).
-    AcceptLoss(String, NodeId),
+    /// The node with this id may start the service once, even if its copy is out of date (DR-08).
+    AcceptLoss { service: String, node: u32 },
+}
+
+impl Content for Question {
+    const TOPIC: Topic = Topic::Question;
 }
 
 /// A health check that is not in the configuration yet (KP-36).
@@ -59,106 +56,53 @@ pub struct CheckTrial {
     pub command: Option<String>,
     pub port: Option<u16>,
     pub timeout: Duration,
-    /// The node that is to connect to the port, as a client would. Release 0.6.0 and earlier ones
-    /// ignore this field and give an empty answer. So that such an answer is not taken for a
-    /// success, a node that has connected says so in a remark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client: Option<u32>,
 }
 
-/// The lock name that a question and its answers share. `id` is unique among the open questions.
-/// Fails if the id is too long, or is not printable.
-pub fn name(id: &str) -> Result<LockName, BadLockName> {
-    LockName::new(format!("{PREFIX}{id}"))
+/// A connection to each address of a service, as a client would make it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ConnectTrial {
+    /// The name of the service.
+    pub service: String,
+    pub port: u16,
+    pub timeout: Duration,
+    /// The id of the node that is to connect.
+    pub client: u32,
 }
 
-/// Splits a text that may be too long for one note into numbered requests.
-fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
-    let mut notes = Vec::<String>::new();
-    for c in text.chars() {
-        match notes.last_mut().filter(|note| note.len() + c.len_utf8() <= NOTE_BYTES_MAX) {
-            Some(note) => note.push(c),
-            None => notes.push(c.into()),
-        }
-    }
-    notes
-        .iter()
-        .zip(0..)
-        .map(|(text, index)| InquiryPart::Piece { index, text }.encode(name))
-        .collect()
+/// What a keeper publishes in reply to a question.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Answer {
+    /// The keeper has seen the question. This tells a slow keeper from a missing one.
+    Begun,
+    /// No lines mean that the node has no objection.
+    Complete(Vec<Line>),
 }
 
-impl Question {
-    /// The requests that carry this question.
-    pub fn to_requests(&self, name: &LockName) -> Vec<LockTerms> {
-        let (kind, argument) = match self {
-            Self::Steps(trial) => {
-                return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
-            }
-            Self::Check(trial) => {
-                return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
-            }
-            Self::Program(program) => (QuestionKind::Program, program.clone()),
-            Self::MountUse(service) => (QuestionKind::MountUse, service.clone()),
-            Self::AcceptLoss(service, node) => {
-                (QuestionKind::AcceptLoss, format!("{service} {node}"))
-            }
-            Self::Describe(unit) => (QuestionKind::Describe, unit.clone()),
-            Self::Retry(service) => (QuestionKind::Retry, service.clone()),
-            Self::Restart(service) => (QuestionKind::Restart, service.clone()),
-            Self::Version(version) => (QuestionKind::Version, version.to_string()),
-            Self::Address(address, None) => (QuestionKind::Address, address.to_string()),
-            Self::Address(address, Some(interface)) => {
-                (QuestionKind::Address, format!("{address} {interface}"))
-            }
-        };
-        vec![InquiryPart::Question(kind, &argument).encode(name)]
-    }
+impl Content for Answer {
+    const TOPIC: Topic = Topic::Answer;
+}
 
-    /// Reads all requests of one name. `None` while pieces are missing, and for a question of a
-    /// later release.
-    pub fn from_requests(requests: &[&LockTerms]) -> Option<Self> {
-        let mut pieces = BTreeMap::new();
-        for terms in requests {
-            match InquiryPart::decode(terms) {
-                Some(InquiryPart::Question(kind, argument)) => {
-                    if let Some(question) = Self::with_argument(kind, argument) {
-                        return Some(question);
-                    }
-                }
-                Some(InquiryPart::Piece { index, text }) => {
-                    pieces.entry(index).or_insert(text);
-                }
-                Some(InquiryPart::Answer(_)) | None => {}
-            }
-        }
-
-        // Only `Steps` and `Check` travel in pieces, and nothing but their JSON tells them apart.
-        // If a piece has not arrived yet, the JSON is incomplete, and parses as neither.
-        let json: String = (0..).map_while(|index| pieces.get(&index).copied()).collect();
-        let steps = serde_json::from_str(&json).map(Self::Steps);
-        steps.or_else(|_| serde_json::from_str(&json).map(Self::Check)).ok()
-    }
-
-    /// Returns `None` if the argument is damaged.
-    fn with_argument(kind: QuestionKind, argument: &str) -> Option<Self> {
-        match kind {
-            QuestionKind::Describe => Some(Self::Describe(argument.to_owned())),
-            QuestionKind::Retry => Some(Self::Retry(argument.to_owned())),
-            QuestionKind::Restart => Some(Self::Restart(argument.to_owned())),
-            QuestionKind::Program => Some(Self::Program(argument.to_owned())),
-            QuestionKind::MountUse => Some(Self::MountUse(argument.to_owned())),
-            QuestionKind::AcceptLoss => {
-                let (service, node) = argument.split_once(' ')?;
-                Some(Self::AcceptLoss(service.to_owned(), NodeId::new(node.parse().ok()?)?))
-            }
-            QuestionKind::Address => {
-                let mut words = argument.split(' ');
-                Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
-            }
-            QuestionKind::Version => argument.parse().ok().map(Self::Version),
-        }
-    }
+/// One statement in an answer.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Line {
+    /// This systemd unit belongs to the service.
+    Unit(#[serde(serialize_with = "clause")] String),
+    /// This unit is enabled, so a boot would start it.
+    Enabled(#[serde(serialize_with = "clause")] String),
+    /// Warns the operator that something will not work as expected.
+    Remark(#[serde(serialize_with = "clause")] String),
+    /// A remark that is shown only if the service has neither fencing nor a longer `stop_time`.
+    NeedsTime(#[serde(serialize_with = "clause")] String),
+    /// A remark that is shown only if the service has no health check.
+    NeedsCheck(#[serde(serialize_with = "clause")] String),
+    /// Why the node cannot start the service.
+    Obstacle(#[serde(serialize_with = "clause")] String),
+    /// A process uses the file system that the service has mounted on this directory.
+    UsedMount(#[serde(serialize_with = "clause")] String),
+    /// No process uses the file system that the service has mounted on this directory.
+    UnusedMount(#[serde(serialize_with = "clause")] String),
+    /// The node has connected to the service at this address.
+    Connected(SocketAddr),
 }
 
 /// The answer to [`Question::Describe`]: the units in the order in which they start, and remarks.
@@ -185,45 +129,37 @@ pub fn describe(composition: &Composition) -> Vec<Line> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_types::lock::{LockName, LockTerms};
 
-    /// Reads a request both as a question and as a line of an answer.
-    fn read(terms: &LockTerms) -> (Option<Question>, Option<Line>) {
+    /// Reads a request both as a question and as an answer.
+    fn read(terms: &LockTerms) -> (Option<Question>, Option<Answer>) {
         assert!(!terms.is_candidate, "the request must not be able to win a lock");
-        (Question::from_requests(&[terms]), Line::from_terms(terms))
+        (Question::of(terms), Answer::of(terms))
     }
 
-    /// Both travel as requests under the same lock name. `read` checks that they cannot win
-    /// (KP-16).
+    /// Both travel as requests under the same lock name (KP-16).
     #[test]
     fn questions_and_answers_are_told_apart_and_win_no_lock() {
-        let name = name("1.7").unwrap();
+        let name = || LockName::internal("question/1.7").unwrap();
+        let ip = IpAddr::from([10, 0, 0, 8]);
+        let service = || "db".to_owned();
+        let timeout = Duration::from_secs(2);
+        let command = Some("true".to_owned());
+
         for question in [
-            Question::Describe("a".into()),
-            Question::Retry("a".into()),
-            Question::Restart("a".into()),
-            Question::Program("a".into()),
-            Question::MountUse("a".into()),
+            Question::Restart(service()),
             Question::Version(7),
-            Question::AcceptLoss("a".into(), NodeId::MIN),
+            Question::Address(ip, Some("eth1".into())),
+            Question::AcceptLoss { service: service(), node: 2 },
+            Question::Check(CheckTrial { service: service(), command, port: None, timeout }),
+            Question::Connect(ConnectTrial { service: service(), port: 80, timeout, client: 2 }),
         ] {
-            let requests = question.to_requests(&name);
-            assert_eq!(read(&requests[0]), (Some(question), None));
+            assert_eq!(read(&question.to_message(name())), (Some(question), None));
         }
 
-        for line in [
-            Line::Unit("a".into()),
-            Line::Enabled("a".into()),
-            Line::Remark("a".into()),
-            Line::Obstacle("a".into()),
-            Line::NeedsTime("a".into()),
-            Line::NeedsCheck("a".into()),
-            Line::UsedMount("a".into()),
-            Line::UnusedMount("a".into()),
-            Line::Begun,
-            Line::Done,
-        ] {
-            let request = line.to_terms(&name);
-            assert_eq!(read(&request), (None, Some(line)));
+        let lines = vec![Line::Unit("a".into()), Line::Connected(SocketAddr::new(ip, 80))];
+        for answer in [Answer::Begun, Answer::Complete(lines)] {
+            assert_eq!(read(&answer.to_message(name())), (None, Some(answer)));
         }
     }
 }

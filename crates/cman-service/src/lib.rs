@@ -15,10 +15,7 @@
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`sides`] | which side of a split could run more services |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
-//! | [`warnings`] | problems of a service that do not keep it from running |
-//! | [`failures`] | the log of a failed unit, and when its node tries again |
-//! | [`past_fencing`] | that a node has already been fenced because of a service |
-//! | [`planned_stop`] | the reasons for stopping a service that has not failed |
+//! | [`details`] | the warnings about a service, and the details of its failures |
 //! | [`check_result`] | what the exit status of a check means |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
@@ -30,14 +27,12 @@
 
 pub mod balance;
 pub mod check_result;
+pub mod details;
 pub mod drbd;
-pub mod failures;
 pub mod inquiry;
 pub mod keeper;
 pub mod mount_table;
-pub mod past_fencing;
 pub mod placement;
-pub mod planned_stop;
 pub mod repetitions;
 pub mod reports;
 pub mod sides;
@@ -45,7 +40,6 @@ pub mod status;
 pub mod steps;
 pub mod times;
 pub mod units;
-pub mod warnings;
 
 pub use keeper::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work, longest_keeper_pause,

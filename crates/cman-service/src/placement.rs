@@ -6,6 +6,7 @@
 //! the service reads what the nodes report, and corrects the placement.
 
 use crate::reports::{Reports, Role};
+use cman_reports::Reason;
 use cman_types::NodeId;
 
 /// What the command that has started a service does next.
@@ -31,9 +32,10 @@ pub fn placement(
     for node in preferred.filter(|node| is_available(*node)) {
         // A node without a report may not have made its request yet.
         let Some(report) = reports.of_node(node) else { return Placement::WaitFor(node) };
-        // The node cannot run the service. A readiness check that has not passed is a different
-        // role, `NotReady`, which is handled below.
-        if matches!(report.role(), Role::Obstacle(_) | Role::ForeignUse(_)) {
+        // The node cannot run the service. A readiness check that has not passed is handled below.
+        if matches!(report.role(), Role::Obstacle(_) | Role::ForeignUse(_))
+            && !report.is_not_ready()
+        {
             continue;
         }
 
@@ -41,7 +43,8 @@ pub fn placement(
         // the service's systemd unit is running on some node without the lock. That node then
         // *occupies* the lock until the unit has stopped, so a move would stop the service and
         // start it nowhere.
-        if reports.occupier().is_some() || report.awaits_readiness_result() {
+        if reports.occupier().is_some() || report.role() == Role::Obstacle(Reason::AwaitsReadiness)
+        {
             return Placement::WaitFor(node);
         }
         if report.role() == Role::Candidate && report.failed_start().is_none() {
@@ -54,51 +57,51 @@ pub fn placement(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::{
-        LAST_RESORT_RANK, NO_RESULT_YET, candidate_terms, not_ready_note, obstacle_terms,
-        occupying_terms,
-    };
     use cman_ipc::locks::ListedLock;
-    use cman_types::{
-        holder_state::HolderState,
-        lock::{LockKind, LockName},
+    use cman_reports::{
+        Candidacy, HolderState,
+        ServiceReport::{self, Candidate, Holder, Obstacle, Occupied},
     };
+    use cman_types::lock::{LockKind, LockName};
 
     /// The order of preference is n1, n2, n3 (KP-01).
     #[test]
     fn a_service_goes_to_the_first_node_that_can_run_it() {
         let [n1, n2, n3] = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
-        let lock = || LockName::of_service("web").unwrap();
-        let candidate = |rank, state| candidate_terms(lock(), LockKind::Unit, rank, &state);
-        let obstacle = |note| obstacle_terms(lock(), LockKind::Unit, 0, note);
-        // Only the holder has a fencing token. The lowest rank is the most preferred.
-        let listed = |node, terms, token| ListedLock { node, terms, token, hindrance: None };
+        let healthy = Candidacy::default;
+        let failed = Candidacy { failed_start: Some("bad".into()), ..healthy() };
+        let last_resort = Candidacy { is_last_resort: true, ..healthy() };
+        // Only the holder has a fencing token.
+        let listed = |node, report: ServiceReport, token| {
+            let terms = report.to_request(LockName::of_service("web").unwrap(), LockKind::Unit, 0);
+            ListedLock { node, terms, token, hindrance: None }
+        };
         let fencing_token = 1;
 
         // n3 runs the service, and n2 is a healthy standby. The cases differ in what n1 reports.
-        for (request_of_n1, expected) in [
+        for (report_of_n1, expected) in [
             // n1 can run the service.
-            (Some(candidate(0, HolderState::Starting)), Placement::MoveTo(n1)),
+            (Some(Candidate(healthy())), Placement::MoveTo(n1)),
             // n1 has not reported yet.
             (None, Placement::WaitFor(n1)),
-            // Its readiness check is still running. The note gives it the role `NotReady`.
-            (Some(obstacle(not_ready_note(NO_RESULT_YET))), Placement::WaitFor(n1)),
+            // Its readiness check is still running.
+            (Some(Obstacle(Reason::AwaitsReadiness)), Placement::WaitFor(n1)),
             // It is stopping a unit that was started by hand.
-            (Some(occupying_terms(lock(), "stopping: stray".into())), Placement::WaitFor(n1)),
+            (Some(Occupied(HolderState::Stopping("stray".into()))), Placement::WaitFor(n1)),
             // Its readiness check has failed.
-            (Some(obstacle(not_ready_note("status 1"))), Placement::MoveTo(n2)),
+            (Some(Obstacle(Reason::NotReady("status 1".into()))), Placement::MoveTo(n2)),
             // The operator keeps services away from it.
-            (Some(obstacle("drained".into())), Placement::MoveTo(n2)),
+            (Some(Obstacle("drained".into())), Placement::MoveTo(n2)),
             // Its last start has failed.
-            (Some(candidate(0, HolderState::StartFailed("bad".into()))), Placement::MoveTo(n2)),
+            (Some(Candidate(failed)), Placement::MoveTo(n2)),
             // It is not ready, and would take the service only if no other node did.
-            (Some(candidate(LAST_RESORT_RANK, HolderState::Starting)), Placement::MoveTo(n2)),
+            (Some(Candidate(last_resort)), Placement::MoveTo(n2)),
         ] {
             let mut locks = vec![
-                listed(n3, candidate(2, HolderState::Running), Some(fencing_token)),
-                listed(n2, candidate(1, HolderState::Starting), None),
+                listed(n3, Holder(HolderState::Running), Some(fencing_token)),
+                listed(n2, Candidate(healthy()), None),
             ];
-            locks.extend(request_of_n1.map(|terms| listed(n1, terms, None)));
+            locks.extend(report_of_n1.map(|report| listed(n1, report, None)));
 
             let reports = Reports::of("web", &locks);
             assert_eq!(placement(&[n1, n2, n3], &reports, |_| true), expected);

@@ -10,7 +10,7 @@
 mod tests;
 
 use crate::{
-    drbd, failures,
+    details, drbd,
     reports::{self, Holder, Report, Reports, Role},
 };
 use cman_config::{Config, Fencing, NodeConfig, ServiceConfig};
@@ -22,7 +22,8 @@ use cman_ipc::{
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME};
+use cman_reports::HolderState;
+use cman_types::{NodeId, NodeSet, lock::STOP_TIME};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FORMER_MACHINE: &str = "a replaced or removed machine may still run it; see `cman status`";
@@ -111,7 +112,7 @@ impl ClusterFacts<'_> {
             Vec::new()
         };
 
-        let failures = failures::of_service(&service.name, self.locks);
+        let failures = details::failures(&service.name, self.locks);
         let holder = reports.holder();
         let Condition { state, reason, outlook } = match &holder {
             Some(holder) if is_responsive(&holder.node) => with_holder(holder, &reports, &failures),
@@ -227,7 +228,8 @@ impl ClusterFacts<'_> {
         let text = match report.map(Report::role) {
             Some(Role::Holder(_) | Role::Candidate | Role::LastResort) => return None,
             Some(Role::Occupied(stop)) => stop.reason(),
-            Some(Role::NotReady(text) | Role::Obstacle(text) | Role::ForeignUse(text)) => text,
+            Some(Role::Obstacle(reason)) => reason.to_string(),
+            Some(Role::ForeignUse(how)) => how,
             None if is_leaving => "it is shutting down".to_owned(),
             // This is not a problem. It is listed so that commands can wait for the request.
             None if is_expected => "it is not ready at the moment".to_owned(),
@@ -341,9 +343,7 @@ fn with_holder(holder: &Holder, reports: &Reports<'_>, failures: &[ServiceFailur
 /// How users see the state that a holder reports (KP-01).
 fn shown_state(holder: &Holder) -> ServiceState {
     match holder.state {
-        HolderState::Starting | HolderState::StartFailed(_) | HolderState::NotReady(_) => {
-            ServiceState::Starting
-        }
+        HolderState::Starting | HolderState::StartFailed(_) => ServiceState::Starting,
         HolderState::Unhealthy(_) if holder.is_unusable() => ServiceState::Down,
         HolderState::Running | HolderState::Unhealthy(_) | HolderState::Unattended(_) => {
             ServiceState::Running

@@ -2,8 +2,7 @@
 //!
 //! The *keeper* is the program that runs the services of a node. It requests the lock of each
 //! service, and answers the questions of commands. The waits are derived from its delays, so that
-//! they stay long enough if a delay grows. Before you shorten a wait, remember that keepers of
-//! earlier releases have today's delays.
+//! they stay long enough if a delay grows.
 
 mod wall_deadline;
 
@@ -44,11 +43,6 @@ const _: () = assert!(FIRST_READY_RESULT_WAIT.as_millis() <= REQUEST_DELAY_MAX.a
 /// service as a last resort. By then even the last of the ready nodes has made its request (KP-22).
 pub(crate) const LAST_RESORT_DELAY: Duration = HEAD_START.saturating_mul(HEAD_STARTS_MAX + 1);
 
-/// How often a keeper looks for questions, and reads the reports of other nodes (KP-16).
-pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a keeper that has never had a service looks for questions.
-pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-
 /// A keeper that has begun an answer completes it within this time. To try out a changed service,
 /// it runs several actions of each OCF agent, which take seconds each on a busy machine.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
@@ -66,10 +60,9 @@ pub const STANDBY_WAIT_MAX: Duration = REQUEST_TIME_MAX.saturating_add(Duration:
 /// that is very busy.
 pub const REQUEST_TIMEOUT: Duration = REQUEST_DELAY_MAX.saturating_mul(4);
 
-/// If an answer has not begun after this time, the node has no keeper, or one of release 0.3.0,
-/// which does not answer.
-pub const ANSWER_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(2);
+/// If an answer has not begun after this time, the node counts as having no keeper.
+pub const ANSWER_BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same limit for the question whether a node could run a changed service. It is longer,
-/// because this question often goes to idle keepers, and must not miss one.
-pub const TRIAL_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(5);
+/// because a node that is missed on a busy machine would get steps that nobody has examined.
+pub const TRIAL_BEGIN_TIMEOUT: Duration = Duration::from_secs(5);

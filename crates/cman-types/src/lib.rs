@@ -15,8 +15,6 @@
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | the names of barriers, at which nodes wait for each other |
 //! | [`lock`] | the names of cluster-wide locks, and requests for them |
-//! | [`lock_message`] | messages between nodes that travel as lock requests |
-//! | [`holder_state`] | the state of a service on the node that runs it |
 //! | [`replacement`] | how a machine finds out that its work has been taken over |
 //! | [`config_id`] | the identity of a configuration |
 //! | [`vote_state`] | the changes of votes that members store |
@@ -43,10 +41,8 @@ pub mod barrier;
 pub mod config_id;
 pub mod group;
 pub mod hash;
-pub mod holder_state;
 pub mod limits;
 pub mod lock;
-pub mod lock_message;
 pub mod majority;
 pub mod message_sizes;
 pub mod node;

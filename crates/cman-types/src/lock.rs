@@ -5,7 +5,7 @@
 //! from the network. The program that holds the lock, its *keeper*, then has to stop that work, and
 //! the next holder has to wait until it has certainly stopped.
 
-use crate::{lock_message::DepartureNotice, text::escape_control};
+use crate::text::escape_control;
 use core::{error::Error, fmt, str::FromStr, time::Duration};
 use std::sync::Arc;
 
@@ -16,13 +16,9 @@ pub const STOP_TIME: Duration = Duration::from_secs(2);
 /// The limit for [`LockTerms::note`], in bytes.
 pub const NOTE_BYTES_MAX: usize = 254;
 
-/// A node that is about to leave the cluster puts this note on its requests (LK-09). Nodes of other
-/// releases recognize the text, so it must not change.
-pub const NOTE_LEAVING: &str = "the node leaves the cluster";
-
-/// A node requests a lock of this name only to warn the others that they will lose quorum when it
-/// leaves (LK-17).
-pub const NOTICE_ENDS_QUORUM: &str = DepartureNotice::EndsQuorum.name();
+/// The limit for [`LockTerms::payload`], in bytes. Most payloads have less than a hundred. The
+/// largest is the trial of a service, which lists the mounts of all other services.
+pub const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
 /// The largest number of requests that the programs of one node may have at a time.
 pub const REQUESTS_MAX: usize = 4096;
@@ -52,7 +48,6 @@ impl LockName {
             return Err(BadLockName::Size(bytes.len()));
         }
 
-        // This test must never change, because members of all releases must accept the same names.
         match str::from_utf8(bytes) {
             Ok(text) if !text.contains(char::is_control) => Ok(Self(text.into())),
             _ => Err(BadLockName::NotText),
@@ -67,10 +62,25 @@ impl LockName {
         Self::new(format!("{SERVICE_PREFIX}{service}"))
     }
 
+    /// Returns the name of a lock that cman uses for its own coordination. The key only keeps the
+    /// requests for different purposes apart: what a request means is in its payload.
+    ///
+    /// # Errors
+    /// Fails if the key is too long, or not printable text.
+    pub fn internal(key: &str) -> Result<Self, BadLockName> {
+        Self::new(format!("{INTERNAL_PREFIX}{key}"))
+    }
+
+    /// Whether cman uses this lock for its own coordination, and hides it from users.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        self.0.starts_with(INTERNAL_PREFIX)
+    }
+
     /// Returns the name of the service that this lock belongs to, if any.
     #[must_use]
     pub fn service(&self) -> Option<&str> {
-        if self.0.starts_with(INTERNAL_PREFIX) {
+        if self.is_internal() {
             return None;
         }
         self.0.strip_prefix(SERVICE_PREFIX)
@@ -183,12 +193,14 @@ pub struct LockTerms {
     pub is_occupied: bool,
     /// A text of at most [`NOTE_BYTES_MAX`] bytes, which operators and all other nodes can see.
     pub note: String,
+    /// What cman's own programs tell each other with this request. Other programs leave it empty.
+    pub payload: Payload,
 }
 
 impl LockTerms {
     /// Returns the ordinary request of a program, which waits until the lock is free.
     #[must_use]
-    pub const fn new(name: LockName) -> Self {
+    pub fn new(name: LockName) -> Self {
         Self {
             name,
             kind: LockKind::Process,
@@ -197,7 +209,34 @@ impl LockTerms {
             is_candidate: true,
             is_occupied: false,
             note: String::new(),
+            payload: Payload::default(),
         }
+    }
+
+    /// Whether the note and the payload are within their limits. Any user may request a lock that
+    /// is not reserved, so the payload of such a request is limited like its note.
+    #[must_use]
+    pub fn is_within_limits(&self) -> bool {
+        let payload_max = if self.name.is_reserved() { PAYLOAD_BYTES_MAX } else { NOTE_BYTES_MAX };
+        self.note.len() <= NOTE_BYTES_MAX && self.payload.as_bytes().len() <= payload_max
+    }
+}
+
+/// Bytes that a request carries to all members. Their format is internal to cman.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Payload(Arc<[u8]>);
+
+impl Payload {
+    /// Returns the bytes.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl From<Vec<u8>> for Payload {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(bytes.into())
     }
 }
 

@@ -26,6 +26,7 @@ const LOGIC: &[&str] = &[
     "cman-order",
     "cman-quorum",
     "cman-replicated",
+    "cman-reports",
     "cman-classic",
     "cman-proto",
     "cman-node",

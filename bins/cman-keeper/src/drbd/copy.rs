@@ -8,9 +8,10 @@
 
 use super::{Caller, Resource};
 use crate::{
+    bulletin::Bulletin,
     inbox::{Message, Outbox},
     log,
-    slot::{Resources, replace_requests},
+    slot::Resources,
 };
 use cman_client::locks::{LockChange, LockEvent, RequestId};
 use cman_io::waker::Waker;
@@ -24,7 +25,7 @@ pub(crate) struct CopyIo {
     slot: u64,
     resource: String,
     lock_requests: BTreeMap<CopyLock, RequestId>,
-    report_requests: Vec<RequestId>,
+    report: Bulletin,
     /// The fence-peer handlers that are waiting for an answer, by the number of their call.
     callers: BTreeMap<u64, Caller>,
 }
@@ -35,7 +36,7 @@ impl CopyIo {
             slot,
             resource: resource.to_owned(),
             lock_requests: BTreeMap::new(),
-            report_requests: Vec::new(),
+            report: Bulletin::default(),
             callers: BTreeMap::new(),
         }
     }
@@ -43,7 +44,7 @@ impl CopyIo {
     /// Forgets all requests, which have ended with the connection to the daemon.
     pub(crate) fn disconnect(&mut self) {
         self.lock_requests.clear();
-        self.report_requests.clear();
+        self.report = Bulletin::default();
     }
 
     /// Translates a lock event for the state machine. `None` if it is not about a copy lock.
@@ -85,7 +86,7 @@ impl CopyIo {
                 }
             }
             (DrbdAction::Publish(terms), Some(session)) => {
-                replace_requests(session, &mut self.report_requests, terms);
+                self.report.replace(session, terms);
             }
             // No lock can be requested or released while the daemon is disconnected.
             (_, None) => {}

@@ -18,7 +18,7 @@ use cman_config::{ServiceConfig, Step};
 use cman_io::{clock, trusted_path, waker::Waker};
 use cman_service::{
     Work,
-    inquiry::{CheckTrial, Line},
+    inquiry::{CheckTrial, ConnectTrial, Line},
     reports::Reports,
     times::ANSWER_TIME_MAX,
     units::mount_unit,
@@ -45,23 +45,10 @@ pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
     Ok(vec![Line::Obstacle(format!("{program}: command not found, or not executable"))])
 }
 
-/// Tests a proposed health check once (KP-36).
-///
-/// If `trial` names a node as the client, only that node answers, by connecting to the port over
-/// the network. Otherwise the node that is running the service runs the whole check.
+/// Tests a proposed health check once, if the service runs on this node (KP-36).
 pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> {
     let mut daemon = daemon::connect(run_dir)?;
     let own_node = daemon.status()?.node;
-
-    if let Some(client) = trial.client {
-        return match trial.port {
-            Some(port) if client == own_node.get() => {
-                let service = configured_service(&mut daemon, &trial.service)?;
-                Ok(connect_as_client(&service, port, trial.timeout))
-            }
-            _ => Ok(Vec::new()),
-        };
-    }
 
     let holder = Reports::of(&trial.service, &daemon.service_locks()?).holder();
     let Some(holder) = holder.filter(|holder| holder.node == own_node) else {
@@ -94,18 +81,19 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
 }
 
 /// Connects to each address of a service that runs on another node. Returns the first failure, or
-/// else a remark for each address that was reached.
-fn connect_as_client(service: &ServiceConfig, port: u16, timeout: Duration) -> Vec<Line> {
+/// else the addresses that were reached.
+pub(super) fn connect(run_dir: &Path, trial: &ConnectTrial) -> Result<Vec<Line>> {
+    let service = configured_service(&mut daemon::connect(run_dir)?, &trial.service)?;
     let mut lines = Vec::new();
     // A link-local address means nothing without the interface of the client.
     for ip in service.ips().filter(|ip| !is_link_local(*ip)) {
-        let address = SocketAddr::new(ip, port);
-        if let Err(error) = TcpStream::connect_timeout(&address, timeout.min(RUN_TIME_MAX)) {
-            return vec![Line::Obstacle(format!("{address}: {error}"))];
+        let address = SocketAddr::new(ip, trial.port);
+        if let Err(error) = TcpStream::connect_timeout(&address, trial.timeout.min(RUN_TIME_MAX)) {
+            return Ok(vec![Line::Obstacle(format!("{address}: {error}"))]);
         }
-        lines.push(Line::Remark(address.to_string()));
+        lines.push(Line::Connected(address));
     }
-    lines
+    Ok(lines)
 }
 
 /// Says for each mount of a service that runs here whether a process uses it.

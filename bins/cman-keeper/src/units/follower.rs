@@ -158,7 +158,7 @@ impl Follower {
             if service.is_held || service.last.running().is_some() {
                 continue;
             }
-            let obstacle = Some(problem.to_owned());
+            let obstacle = Some(problem.into());
             self.report(service, Input::Observed(Observation { obstacle, ..service.last.clone() }));
         }
         for (_, reply) in self.questions.drain(..) {

@@ -6,7 +6,8 @@
 //! node, systemd starts a second instance. So `web` may run only on the node that runs `db`.
 
 use super::tracked::TrackedService;
-use cman_service::{reports::MissingService, units::Requirement};
+use cman_reports::Reason;
+use cman_service::units::Requirement;
 use std::collections::BTreeMap;
 
 /// A requirement of one service that another one has to meet.
@@ -58,10 +59,10 @@ impl Dependency<'_> {
     }
 
     /// Why the service cannot start on this node now.
-    pub(super) fn obstacle(&self) -> Option<String> {
+    pub(super) fn obstacle(&self) -> Option<Reason> {
         let Self { owner, requirement: Requirement { unit, required_by, .. }, .. } = self;
-        let need = &format!("{required_by} {} {unit}", self.verb());
-        (!self.is_met).then(|| MissingService { need, service: owner }.to_string())
+        let need = format!("{required_by} {} {unit}", self.verb());
+        (!self.is_met).then(|| Reason::MissingService { need, service: (*owner).to_owned() })
     }
 
     /// The explanation for an operator who adds or shows either of the two services.

@@ -21,6 +21,7 @@ use crate::{
     users,
 };
 use cman_io::control_group::ControlGroup;
+use cman_reports::Reason;
 use cman_service::units::{
     Activity, Composition, Former, Mount, Observation, ServiceUnit, UnitState, mount_unit,
 };
@@ -50,7 +51,7 @@ pub(super) struct TrackedService {
     /// The latest observation.
     pub(super) last: Observation,
     /// Why it cannot start, if it requires a unit of another service that is not running here.
-    pub(super) unmet_requirement: Option<String>,
+    pub(super) unmet_requirement: Option<Reason>,
     /// The generated files of its steps, as they were last installed.
     pub(super) backup: Backup,
     /// Copies of the traces of the active steps, by the index of the step.
@@ -183,7 +184,7 @@ impl TrackedService {
         // count as the service's own (KP-25).
         self.run.mounts_before.get_or_insert_with(|| mounts.entries().to_vec());
         if let Some(obstacle) = self.obstacle() {
-            return Err(Error::Refused(obstacle));
+            return Err(Error::Refused(obstacle.to_string()));
         }
 
         // Reset the counters, or systemd's start rate limit may refuse this start.
@@ -207,8 +208,8 @@ impl TrackedService {
         Ok(())
     }
 
-    pub(super) fn obstacle(&self) -> Option<String> {
-        self.own_obstacle().or_else(|| self.unmet_requirement.clone())
+    pub(super) fn obstacle(&self) -> Option<Reason> {
+        self.own_obstacle().map(Reason::from).or_else(|| self.unmet_requirement.clone())
     }
 
     /// Why the service cannot start here, apart from other services that it requires.

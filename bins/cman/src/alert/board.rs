@@ -11,8 +11,7 @@ use cman_client::{
     locks::{ListedLock, LockChange, RequestId},
 };
 use cman_tool_support::Failure;
-use cman_types::lock_message::LockMessage;
-use cman_verdict::alerts::requests::{Notice, PREFIX};
+use cman_verdict::alerts::requests::Notice;
 use std::time::Duration;
 
 /// The connections to the daemon. Dropping them withdraws the notices.
@@ -33,7 +32,7 @@ impl Board {
 
     /// The requests that carry the notices of all members.
     pub(super) fn read(&mut self) -> Result<Vec<ListedLock>, Failure> {
-        Ok(self.daemon.locks_below(PREFIX)?)
+        Ok(self.daemon.locks_below(Notice::lock().map_err(Failure::of)?.as_str())?)
     }
 
     /// Replaces the notices of this process with `wanted`. A notice that is already published is
@@ -54,7 +53,7 @@ impl Board {
 
         for notice in wanted {
             if self.published.iter().all(|(published, _)| published != notice) {
-                let terms = LockMessage::Alert(notice.clone()).encode().map_err(Failure::of)?;
+                let terms = notice.to_request().map_err(Failure::of)?;
                 let request = self.session.request(terms)?;
                 self.published.push((notice.clone(), request));
             }

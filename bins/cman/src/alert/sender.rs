@@ -23,6 +23,7 @@ use cman_client::{
 use cman_config::AlertConfig;
 use cman_io::clock;
 use cman_overview::{Health, Overview};
+use cman_reports::{Clause, Content};
 use cman_tool_support::Failure;
 use cman_types::Instant;
 use cman_verdict::alerts::{
@@ -180,7 +181,7 @@ impl Sender {
     ) -> Result<(), Failure> {
         // A test that was made with a newer configuration has to wait, because this node might
         // still run the old command.
-        let answerable = requests::notices(locks).filter_map(|(_, notice)| match notice {
+        let answerable = Notice::all(locks).filter_map(|(_, notice)| match notice {
             Notice::Test { id, config_version } if config_version <= own_version => Some(id),
             _ => None,
         });
@@ -220,10 +221,10 @@ impl Sender {
             notices.push(Notice::Offer);
         }
         if let Some((_, reason)) = &self.failure {
-            notices.push(Notice::Failing(reason.clone()));
+            notices.push(Notice::Failing(Clause(reason.clone())));
         }
         for (id, outcome) in self.tests.clone() {
-            notices.push(Notice::Tested { id, outcome });
+            notices.push(Notice::Tested { id, outcome: outcome.map_err(Clause) });
         }
         notices
     }

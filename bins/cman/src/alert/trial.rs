@@ -6,20 +6,22 @@
 
 use super::{board::Board, configuration, delivery::COMMAND_TIMEOUT};
 use crate::ui::{Answer, Common, json::Schema, progress::Progress};
-use cman_client::ipc::{NodeStatus, nodes::NodeState};
+use cman_client::{
+    ipc::{NodeStatus, nodes::NodeState},
+    locks::LockScope,
+};
 use cman_io::clock;
 use cman_overview::table;
+use cman_reports::{Clause, Content};
 use cman_tool_support::Failure;
 use cman_types::NodeId;
-use cman_verdict::alerts::requests::{self, Notice};
+use cman_verdict::alerts::requests::Notice;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    thread,
     time::Duration,
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A sender that is running publishes some notice within this time.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// This allows for two runs of the alert command, because the sender may have to finish a real
@@ -61,24 +63,32 @@ pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
 
     let progress = Progress::new(common.json);
     progress.set_message("Every node is sending a test message.".to_owned());
-    Ok(answer(&nodes, &ask(&mut board, &members, config.config_version)?))
+    Ok(answer(&nodes, &ask(common, &mut board, &members, config.config_version)?))
 }
 
 /// Returns an outcome for each of the members.
-fn ask(board: &mut Board, members: &[NodeId], config_version: u64) -> Result<Outcomes, Failure> {
+fn ask(
+    common: &Common,
+    board: &mut Board,
+    members: &[NodeId],
+    config_version: u64,
+) -> Result<Outcomes, Failure> {
     let began = clock::now();
     // The id tells the answers to this test from those to other tests.
     let own_id = format!("{}.{}", board.daemon.status()?.node.get(), began.as_nanos());
     let question = [Notice::Test { id: own_id.clone(), config_version }];
     let mut outcomes = Outcomes::new();
     let mut senders = BTreeSet::new();
+    let mut changes = common.watch_locks(LockScope::Services)?;
     while members.iter().any(|node| !outcomes.contains_key(node)) {
         board.publish(&question)?;
-        thread::sleep(POLL_INTERVAL);
-        for (node, notice) in requests::notices(&board.read()?) {
+        let waited = clock::now().since(began);
+        let next_limit = if waited < PRESENCE_TIMEOUT { PRESENCE_TIMEOUT } else { ANSWER_TIMEOUT };
+        changes.wait(Some(next_limit.saturating_sub(waited)))?;
+        for (node, notice) in Notice::all(&board.read()?) {
             match notice {
                 Notice::Tested { id, outcome } if id == own_id => {
-                    outcomes.insert(node, outcome);
+                    outcomes.insert(node, outcome.map_err(|Clause(reason)| reason));
                 }
                 Notice::Offer | Notice::Failing(_) => {
                     senders.insert(node);

@@ -18,7 +18,7 @@ use crate::ui::output;
 use cman_client::{
     Error, LockSession, Socket,
     connection::REPLY_TIMEOUT,
-    locks::{Grant, Hindrance, LockChange, LockEnd, LockTerms, RequestId, STOP_TIME},
+    locks::{Grant, Hindrance, LockChange, LockEnd, LockTerms, Payload, RequestId, STOP_TIME},
 };
 use cman_io::{
     clock,
@@ -140,10 +140,10 @@ impl HeldLock {
         self.grant.token
     }
 
-    /// Replaces the note that `cman lock list` shows for this lock.
-    pub(super) fn describe(&mut self, note: &str) {
+    /// Tells the other nodes that no job runs under this lock any more.
+    pub(super) fn remove_job_mark(&mut self) {
         // If the connection is broken, the next check reports the lock as lost.
-        let _ignored = self.request.session.describe(self.request.id, note);
+        let _ignored = self.request.session.amend(self.request.id, Payload::default());
     }
 
     /// The signals that would otherwise end or stop this process.

@@ -4,15 +4,15 @@
 //! requests its lock. A request carries a *note*, a free text from the program that made it, and,
 //! once it is granted, a fencing token.
 
-use super::job_mark::LockNote;
 use crate::ui::{Common, json::Schema, output};
 use cman_client::{
     ipc::nodes::NodeStatus,
     locks::{ListedLock, LockKind},
 };
 use cman_overview::{events::name_or_id, history, table};
+use cman_reports::{Content, HolderState, ServiceReport};
 use cman_tool_support::Failure;
-use cman_types::{holder_state::HolderState, text::one_line};
+use cman_types::text::one_line;
 use serde::Serialize;
 
 const TITLES: [&str; 6] = ["Lock", "Node", "State", "Token", "Note", "Waits because"];
@@ -29,10 +29,7 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
     let mut requests = daemon.locks()?;
     let nodes = daemon.nodes()?.nodes;
-    // The senders of alerts use requests only to pass notices between the nodes. Hide those.
-    requests.retain(|request| {
-        !request.terms.name.as_str().starts_with(cman_verdict::alerts::requests::PREFIX)
-    });
+    requests.retain(|request| !request.terms.name.is_internal());
     let quorate = daemon.status()?.quorum.quorate;
 
     if common.json {
@@ -56,14 +53,20 @@ const fn state(request: &ListedLock) -> &'static str {
     }
 }
 
-/// The note as the table shows it. A node that waits for the lock of a service already has the note
-/// `starting`, because that is what it would do with the lock. It is shown as `standby`.
+/// The note of a program, or what a node reports about a service.
 fn note(request: &ListedLock) -> String {
-    let text = LockNote::of(request).text;
-    let is_standby = request.terms.name.service().is_some()
-        && request.token.is_none()
-        && HolderState::from_note(text) == HolderState::Starting;
-    if is_standby { "standby".to_owned() } else { one_line(text) }
+    match ServiceReport::of(&request.terms) {
+        Some(report) => report.to_string(),
+        None => request.terms.note.clone(),
+    }
+}
+
+/// A node that waits for the lock of a service has the note `starting`, because that is what it
+/// would do with the lock. The table shows it as `standby`.
+fn note_in_table(request: &ListedLock) -> String {
+    let state = ServiceReport::of(&request.terms).map(|report| report.holder_state());
+    let is_standby = request.token.is_none() && state == Some(HolderState::Starting);
+    if is_standby { "standby".to_owned() } else { one_line(&note(request)) }
 }
 
 fn waits_because(request: &ListedLock, nodes: &[NodeStatus]) -> Option<String> {
@@ -78,7 +81,7 @@ struct RequestJson<'a> {
     state: &'a str,
     token: Option<u64>,
     kind: &'a str,
-    note: &'a str,
+    note: String,
     waits_because: Option<String>,
 }
 
@@ -96,7 +99,7 @@ fn request_json<'a>(request: &'a ListedLock, nodes: &[NodeStatus]) -> RequestJso
         state: state(request),
         token: request.token,
         kind,
-        note: LockNote::of(request).text,
+        note: note(request),
         waits_because: waits_because(request, nodes),
     }
 }
@@ -108,7 +111,7 @@ fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {
             name_or_id(request.node, nodes),
             state(request).to_owned(),
             request.token.map(|token| token.to_string()).unwrap_or_default(),
-            note(request),
+            note_in_table(request),
             waits_because(request, nodes).unwrap_or_default(),
         ]
     };

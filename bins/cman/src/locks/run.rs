@@ -13,7 +13,7 @@ use super::{
     held_lock::{HeldLock, Miss},
     holding::{self, Outcome},
     job::Job,
-    job_mark::LockNote,
+    job_mark::JobMark,
     parse_name,
     supervisor::{self, Ending},
 };
@@ -25,6 +25,7 @@ use cman_client::{
 };
 use cman_io::clock;
 use cman_overview::history;
+use cman_reports::Content;
 use cman_tool_support::Failure;
 use cman_types::{Instant, Span};
 use rustix::process::{Signal, getpid};
@@ -101,8 +102,9 @@ impl Run {
         // request is always a try, so that the user can be told what the wait is for.
         let is_verbose = self.is_verbose();
         let is_try = self.is_try || is_verbose;
-        let note = LockNote { is_job: true, text: &self.note_text() }.encode();
-        let mut terms = LockTerms { is_try, note, ..LockTerms::new(self.name.clone()) };
+        let note = self.note_text();
+        let payload = JobMark.to_payload();
+        let mut terms = LockTerms { is_try, note, payload, ..LockTerms::new(self.name.clone()) };
 
         let name = &self.name;
         let reason = loop {
@@ -168,7 +170,7 @@ impl Run {
         if outcome.interrupt.is_none() && clock::now() < hold_until {
             // The lock is now kept only for `--hold-for`. It no longer counts as a job, so that
             // `cman node drain`, which frees this node of all work, does not wait for it.
-            lock.describe(&LockNote { is_job: false, text: &self.note_text() }.encode());
+            lock.remove_job_mark();
             holding::keep(&mut lock, hold_until);
         }
         lock.release();

@@ -4,7 +4,7 @@
 use super::{diagnosis, waits::slow_failover};
 use crate::{
     config::{failover_times::timing, tolerance::pause_limits},
-    locks::job_mark::LockNote,
+    locks::job_mark::is_job,
 };
 use cman_client::{
     Connection,
@@ -78,7 +78,7 @@ pub(super) fn that_apply(
 /// has a token.
 fn describe_jobs(daemon: &mut Connection) -> Result<Option<String>, Failure> {
     let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
-    let of_jobs = held.filter(|lock| LockNote::of(lock).is_job);
+    let of_jobs = held.filter(is_job);
     let names: Vec<_> = of_jobs.map(|lock| lock.terms.name.to_string()).collect();
     if names.is_empty() {
         return Ok(None);

@@ -182,7 +182,7 @@ fn next_section<'a>(
 }
 
 /// Builds a parameter. A timeout with several units, such as `1m30s`, is converted to seconds,
-/// because nodes with release 0.4.0 understand only a single unit.
+/// which is the form that the agent itself understands.
 fn parameter(name: &str, value: &str) -> (String, String) {
     let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
     let is_simple = ["", "ms", "msec", "s", "sec", "m", "min", "h", "hr"].contains(&unit.trim());

@@ -13,9 +13,10 @@ use super::{
 };
 use crate::config::shell_commands::refuse_bad_syntax;
 use cman_config::{Config, ServiceConfig, Step};
+use cman_reports::HolderState;
 use cman_service::inquiry::{CheckTrial, Question};
 use cman_tool_support::Failure;
-use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
+use cman_types::{NodeId, secret::secrets_within};
 use std::path::Path;
 
 /// The directories that are assumed to be on each machine's own disk. Any other path may be on a
@@ -48,7 +49,7 @@ impl CheckKind {
                 (Some(ready.command.clone()), None, ready.timeout)
             }
         };
-        Some(CheckTrial { service: service.name.clone(), command, port, timeout, client: None })
+        Some(CheckTrial { service: service.name.clone(), command, port, timeout })
     }
 }
 
@@ -125,7 +126,7 @@ impl Services<'_> {
     ) -> Result<(), Failure> {
         let kind = kind.name();
         let name = trial.service.clone();
-        // The question travels to the holder in a lock request, which other users can list. So a
+        // The question travels to the holder in a lock request, which reaches every node. So a
         // command with a password is left out of it. A port is still tried.
         let has_password =
             trial.command.as_ref().is_some_and(|command| secrets_within(command).next().is_some());
@@ -166,8 +167,7 @@ fn first_program(command: &str) -> Option<String> {
         // Skip a negation, and assignments to variables.
         if word != "!" && !word.contains('=') {
             let is_plain = word.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
-            // The name has to fit into the note of the lock request that carries the question.
-            return (is_plain && word.len() <= NOTE_BYTES_MAX).then_some(word);
+            return is_plain.then_some(word);
         }
     }
     None

@@ -52,29 +52,20 @@ struct UnitsJson<'a> {
     remarks: Vec<String>,
 }
 
-/// The answers of the keepers, by the names of their nodes. A complete answer ends with
-/// [`Line::Done`].
+/// The answers of the keepers, by the names of their nodes; `None` if a node has not answered.
 #[derive(Debug, Default)]
-pub(super) struct Description(Vec<(String, Vec<Line>)>);
+pub(super) struct Description(Vec<(String, Option<Vec<Line>>)>);
 
 impl Description {
-    /// Takes the answers of `nodes`. A node that has not answered gets a remark that says so.
+    /// Takes the answers of `nodes`.
     pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
-        let silent = || {
-            vec![Line::Remark(
-                "the units were not checked, because the node is absent or cman-services does \
-                 not answer"
-                    .into(),
-            )]
-        };
-        let lines = |(id, name)| (name, answers.remove(&id).unwrap_or_else(silent));
-        Self(nodes.into_iter().map(lines).collect())
+        Self(nodes.into_iter().map(|(id, name)| (name, answers.remove(&id))).collect())
     }
 
     /// The units that belong to the service on any node, in the order in which they start.
     fn units(&self) -> Vec<&str> {
         let mut seen = BTreeSet::new();
-        let lines = self.0.iter().flat_map(|(_, lines)| lines);
+        let lines = self.0.iter().flat_map(|(_, lines)| lines).flatten();
         let units = lines.filter_map(|line| match line {
             Line::Unit(unit) => Some(unit.as_str()),
             _ => None,
@@ -83,11 +74,19 @@ impl Description {
     }
 
     /// Applies `clauses` to the answer of each node. Returns one sentence for each distinct clause,
-    /// with the nodes to which it applies.
-    fn sentences(&self, clauses: impl Fn(&[Line]) -> Vec<String>) -> Vec<String> {
+    /// with the nodes to which it applies. A node that has not answered gets `if_silent`.
+    fn sentences(
+        &self,
+        if_silent: Option<&str>,
+        clauses: impl Fn(&[Line]) -> Vec<String>,
+    ) -> Vec<String> {
         let mut nodes = BTreeMap::<String, Vec<&str>>::new();
         for (node, lines) in &self.0 {
-            for clause in clauses(lines) {
+            let clauses = match lines {
+                Some(lines) => clauses(lines),
+                None => Vec::from_iter(if_silent.map(str::to_owned)),
+            };
+            for clause in clauses {
                 nodes.entry(clause).or_default().push(node);
             }
         }
@@ -105,11 +104,12 @@ impl Description {
             | Line::Obstacle(text) => Some(text.clone()),
             _ => None,
         };
-        self.sentences(|lines| {
+        let silent = "the units were not checked, because the node is absent or cman-services \
+                      does not answer";
+        self.sentences(Some(silent), |lines| {
             // A node that could start the service, but without a unit that another node has, is
             // probably set up wrongly.
-            let is_ready = lines.contains(&Line::Done)
-                && !lines.iter().any(|line| matches!(line, Line::Obstacle(_)));
+            let is_ready = !lines.iter().any(|line| matches!(line, Line::Obstacle(_)));
             let lacks = |unit: &&str| is_ready && !lines.contains(&Line::Unit((*unit).to_owned()));
             let lacking = self.units().into_iter().filter(lacks);
             let lacking = lacking.map(|unit| {
@@ -125,7 +125,7 @@ impl Description {
             Line::Obstacle(text) => Some(text.clone()),
             _ => None,
         };
-        self.sentences(|lines| lines.iter().filter_map(clause).collect())
+        self.sentences(None, |lines| lines.iter().filter_map(clause).collect())
     }
 
     /// What a service consists of, and the remarks.
@@ -153,7 +153,7 @@ impl Description {
             )),
             _ => None,
         };
-        self.sentences(|lines| lines.iter().filter_map(clause).collect())
+        self.sentences(None, |lines| lines.iter().filter_map(clause).collect())
     }
 }
 
@@ -165,8 +165,7 @@ mod tests {
     #[test]
     fn a_node_that_differs_or_is_silent_is_named() {
         let node = |id| NodeId::new(id).unwrap();
-        let common =
-            vec![Line::Unit("db.service".into()), Line::Enabled("db.service".into()), Line::Done];
+        let common = vec![Line::Unit("db.service".into()), Line::Enabled("db.service".into())];
         let with_mount = [vec![Line::Unit("srv.mount".into())], common.clone()].concat();
         let nodes = (1..=3).map(|id| (node(id), format!("n{id}"))).collect();
         let description =

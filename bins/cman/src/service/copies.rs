@@ -9,16 +9,16 @@
 //! The states of the copies are reported by the *keepers*, the programs that run the services on
 //! each node.
 
-use super::{Services, find, inquiry, listing::Snapshot, waiting::POLL_MAX};
-use cman_client::ipc::copies::{CopyState, DataCopy};
+use super::{Services, find, inquiry, listing::Snapshot};
+use cman_client::{
+    ipc::copies::{CopyState, DataCopy},
+    locks::LockScope,
+};
 use cman_config::ServiceConfig;
 use cman_overview::time;
 use cman_service::inquiry::Question;
 use cman_tool_support::Failure;
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// How long a keeper's report may lag behind DRBD. It reads the state once a second, and on a busy
 /// machine a reading can take a few seconds.
@@ -57,7 +57,8 @@ impl Services<'_> {
         // the first question once it has this version of the configuration.
         let id = choice.copy.node;
         let version = Question::Version(self.configuration()?.config_version);
-        for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
+        for question in [version, Question::AcceptLoss { service: name.to_owned(), node: id.get() }]
+        {
             if inquiry::ask(self.common, &[id], &question)?.is_empty() {
                 let partner = &choice.partner;
                 return Err(Failure::new(
@@ -81,7 +82,9 @@ impl Services<'_> {
 
         // Half of the command's time is left for the start itself.
         let half = self.deadline.left().map_or(Duration::MAX, |left| left / 2);
-        let copy = wait_for_sync(half.min(REPORT_DELAY_MAX), || {
+        let mut changes = self.common.watch_locks(LockScope::Services)?;
+        let copy = wait_for_sync(half.min(REPORT_DELAY_MAX), |wait| {
+            changes.wait(Some(wait))?;
             let copies = Snapshot::read(&mut daemon)?.copies(service);
             Ok(copies.into_iter().find(|copy| copy.node == node).unwrap_or(DataCopy::unknown(node)))
         })?;
@@ -102,18 +105,20 @@ impl Services<'_> {
 
 /// Returns the report about a copy once it shows that the copy is in sync, or after `patience`.
 /// A script gets here as soon as `drbdsetup wait-sync` returns, before the keeper has noticed.
+/// `read` waits for a change, for at most the time that it is given, and returns the report.
 fn wait_for_sync(
     patience: Duration,
-    mut read: impl FnMut() -> Result<DataCopy, Failure>,
+    mut read: impl FnMut(Duration) -> Result<DataCopy, Failure>,
 ) -> Result<DataCopy, Failure> {
     let began = Instant::now();
+    let mut wait = Duration::ZERO;
     loop {
-        let copy = read()?;
+        let copy = read(wait)?;
         // A node that does not report is usually off, and must not delay the start.
         if copy.is_in_sync() || copy.state == CopyState::Unknown || began.elapsed() >= patience {
             return Ok(copy);
         }
-        thread::sleep(POLL_MAX);
+        wait = patience.saturating_sub(began.elapsed());
     }
 }
 
@@ -205,7 +210,8 @@ mod tests {
     /// Fails the test if more than these reports are read.
     fn wait_with(patience: Duration, reports: &[DataCopy]) -> DataCopy {
         let mut reports = reports.iter().copied();
-        wait_for_sync(patience, || Ok(reports.next().expect("the wait should have ended"))).unwrap()
+        wait_for_sync(patience, |_| Ok(reports.next().expect("the wait should have ended")))
+            .unwrap()
     }
 
     #[test]

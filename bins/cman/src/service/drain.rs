@@ -5,25 +5,26 @@
 //! elsewhere, and until its *jobs*, the commands that `cman run` runs under a lock, have finished.
 //! `resume` lets the node take work again.
 
-use super::{Goal, Services, listing::Snapshot, waiting::POLL_MAX};
+use super::{Goal, Services, listing::Snapshot};
 use crate::{
     config::node_names,
-    locks::job_mark::{LockNote, enclosing_token},
+    locks::job_mark::{enclosing_token, is_job},
     ui::{
         Answer,
         deadline::{Deadline, timed_out},
         output,
     },
 };
-use cman_client::{Connection, locks::ListedLock};
+use cman_client::{
+    Connection,
+    locks::{ListedLock, LockScope},
+};
 use cman_tool_support::Failure;
 use cman_types::{NodeId, text::one_line};
 use serde::Serialize;
 use std::time::Duration;
 
 /// How often the locks are listed while jobs run.
-const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
-
 /// How long `resume` waits for the node to become a *standby*, which is a node that is ready to
 /// take a service over. If it cannot run one of its services, the command takes this whole time.
 const RESUME_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -49,7 +50,7 @@ impl HeldLocks {
         });
         // A job that drains its own node would wait for itself, so its lock is not awaited.
         let own_token = enclosing_token();
-        let is_awaited = |lock: &ListedLock| LockNote::of(lock).is_job && lock.token != own_token;
+        let is_awaited = |lock: &ListedLock| is_job(lock) && lock.token != own_token;
         let (jobs, others) = held.into_iter().partition(is_awaited);
         Ok(Self { jobs, others })
     }
@@ -57,7 +58,7 @@ impl HeldLocks {
 
 fn describe_locks(locks: &[ListedLock]) -> String {
     let describe =
-        |lock: &ListedLock| format!("{} ({})", lock.terms.name, one_line(LockNote::of(lock).text));
+        |lock: &ListedLock| format!("{} ({})", lock.terms.name, one_line(&lock.terms.note));
     locks.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
@@ -115,6 +116,7 @@ impl Services<'_> {
         id: NodeId,
         node: &str,
     ) -> Result<HeldLocks, Failure> {
+        let mut changes = self.common.watch_locks(LockScope::All)?;
         loop {
             let held = HeldLocks::read(daemon, id)?;
             let obstacle = if !held.jobs.is_empty() {
@@ -127,7 +129,7 @@ impl Services<'_> {
             if self.deadline.has_passed() {
                 return Err(timed_out(format!("Timed out. {obstacle}."), JOB_ADVICE));
             }
-            self.deadline.sleep(JOB_POLL_INTERVAL);
+            changes.wait(self.deadline.left())?;
         }
     }
 
@@ -148,6 +150,7 @@ impl Services<'_> {
         let id = node_names::node(&config, node)?;
         let Some(node) = config.node(id) else { return Ok(()) };
 
+        let mut changes = self.common.watch_locks(LockScope::Services)?;
         let limit = Deadline::after(Some(RESUME_WAIT_MAX));
         while !limit.has_passed() {
             let snapshot = Snapshot::read(&mut daemon)?;
@@ -160,7 +163,7 @@ impl Services<'_> {
             if is_ready || !snapshot.is_quorate || !snapshot.is_member(id) {
                 break;
             }
-            limit.sleep(POLL_MAX);
+            changes.wait(limit.left())?;
         }
         Ok(())
     }

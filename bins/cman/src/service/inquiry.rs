@@ -1,26 +1,23 @@
 //! Asks the keepers of some nodes a question, and collects their answers (KP-16).
 //!
 //! The *keeper* is the program `cman-services`, which runs the services of a node. A command has no
-//! connection to it. Instead the command publishes its question as requests for a lock with a
-//! unique name. All nodes see these requests, and they are never granted. A keeper answers with
-//! requests of its own for that name, one for each [`Line`], and ends with [`Line::Done`]. The
-//! question vanishes when the command closes its session.
+//! connection to it. Instead the command publishes its question in the table of locks, under a
+//! unique name, and each keeper publishes its answer under that name. The question vanishes when
+//! the command closes its session.
 
-use crate::ui::Common;
-use cman_client::{LockSession, Socket};
+use crate::ui::{Common, deadline::Deadline};
+use cman_client::{
+    LockSession, Socket,
+    locks::{LockChange, LockName, LockScope},
+};
+use cman_reports::Content;
 use cman_service::{
-    inquiry::{self, Line, Question},
+    inquiry::{Answer, Line, Question},
     times::{ANSWER_BEGIN_TIMEOUT, ANSWER_TIME_MAX, TRIAL_BEGIN_TIMEOUT},
 };
 use cman_tool_support::Failure;
 use cman_types::NodeId;
-use std::{
-    collections::BTreeMap,
-    thread,
-    time::{Duration, Instant},
-};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+use std::{collections::BTreeMap, time::Duration};
 
 /// The lines of each node that has answered.
 pub(super) type Answers = BTreeMap<NodeId, Vec<Line>>;
@@ -37,45 +34,51 @@ pub(super) fn ask(
     }
 
     let mut daemon = common.connect_admin()?;
-    // The id of this node and the time make the name unique.
-    let id = format!("{}.{}.", daemon.status()?.node.get(), cman_io::clock::now().as_nanos());
-    let name = inquiry::name(&id).map_err(Failure::of)?;
+    let mut changes = common.watch_locks(LockScope::Services)?;
+    // The id of this node and the time make the name unique. The final dot keeps it from being the
+    // beginning of another name.
+    let key = format!("question/{}.{}.", daemon.status()?.node, cman_io::clock::now().as_nanos());
+    let name = LockName::internal(&key).map_err(Failure::of)?;
     let mut session = LockSession::open(&common.run_dir, Socket::Admin, "cman")?;
-    for terms in question.to_requests(&name) {
-        session.request(terms)?;
-    }
+    session.request(question.to_message(name.clone()))?;
+    session.finish_sending()?;
 
-    let began = Instant::now();
-    // A keeper must begin its answer within this time, and gets more time to finish it. A trial of
-    // the steps of a service, such as its mounts, has a longer limit, because it must not miss an
-    // idle keeper.
-    let begin_timeout = if matches!(question, Question::Steps(_)) {
-        TRIAL_BEGIN_TIMEOUT
-    } else {
-        ANSWER_BEGIN_TIMEOUT
-    };
+    // A keeper must begin its answer within a short time, and gets more time to finish it.
+    let is_trial = matches!(question, Question::Steps(_));
+    let begin_timeout = if is_trial { TRIAL_BEGIN_TIMEOUT } else { ANSWER_BEGIN_TIMEOUT };
+    let must_begin = Deadline::after(Some(begin_timeout));
+    let must_finish = Deadline::after(Some(begin_timeout + ANSWER_TIME_MAX));
     loop {
-        // Reading the events also sends the requests for which the socket had no room before.
-        while session.next_event(Some(Duration::ZERO))?.is_some() {}
-
-        let mut answers = Answers::new();
-        for request in daemon.locks_below(name.as_str())? {
-            if let Some(line) = Line::from_terms(&request.terms) {
-                answers.entry(request.node).or_default().push(line);
-            }
+        if let Some(event) = session.next_event(Some(Duration::ZERO))?
+            && let LockChange::Refused(refusal) = event.change
+        {
+            return Err(cman_client::Error::Refused(refusal).into());
         }
 
-        let is_awaited = |node| match answers.get(node) {
-            None => began.elapsed() < begin_timeout,
-            Some(lines) if lines.contains(&Line::Done) => false,
-            Some(_) => began.elapsed() < begin_timeout + ANSWER_TIME_MAX,
+        // A complete answer is listed after the announcement of its node, and replaces it here.
+        let mut published: BTreeMap<_, _> =
+            Answer::all(&daemon.locks_below(name.as_str())?).collect();
+        published.retain(|node, _| nodes.contains(node));
+
+        let limits = nodes.iter().filter_map(|node| match published.get(node) {
+            None => Some(must_begin),
+            Some(Answer::Begun) => Some(must_finish),
+            Some(Answer::Complete(_)) => None,
+        });
+        let Some(next_limit) = limits.filter(|limit| !limit.has_passed()).reduce(Deadline::min)
+        else {
+            return Ok(complete_answers(published));
         };
-        if !nodes.iter().any(is_awaited) {
-            answers.retain(|node, lines| nodes.contains(node) && lines.contains(&Line::Done));
-            return Ok(answers);
-        }
-        thread::sleep(POLL_INTERVAL);
+        changes.wait(next_limit.left())?;
     }
+}
+
+fn complete_answers(published: BTreeMap<NodeId, Answer>) -> Answers {
+    let lines = |(node, answer)| match answer {
+        Answer::Complete(lines) => Some((node, lines)),
+        Answer::Begun => None,
+    };
+    published.into_iter().filter_map(lines).collect()
 }
 
 /// The first problem that a node reports in its answer, such as why it cannot start a service.

@@ -18,13 +18,14 @@ use cman_overview::{
     history::name,
     services::{self, ServiceRow, table},
 };
+use cman_reports::HolderState;
 use cman_service::{
     drbd,
     reports::{Holder, Reports},
     status::of_removed_service,
 };
 use cman_tool_support::Failure;
-use cman_types::{NodeId, holder_state::HolderState};
+use cman_types::NodeId;
 use serde::Serialize;
 
 #[derive(Serialize)]

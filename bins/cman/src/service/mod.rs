@@ -42,9 +42,9 @@ use crate::{
 use cman_client::{Connection, ipc::fencing::Standing};
 use cman_config::{Config, ServiceConfig, Step, shown};
 use cman_edit::{EditError, EditableFile, Edited};
+use cman_reports::HolderState;
 use cman_service::inquiry::Question;
 use cman_tool_support::Failure;
-use cman_types::holder_state::HolderState;
 use composition::Description;
 use listing::Snapshot;
 use std::time::Duration;

@@ -3,14 +3,14 @@
 //!
 //! A service runs on the node that wins its lock. The preferred nodes get a head start in that race
 //! (KP-01), which is usually enough. But a busy node can be late all the same, and the lock then
-//! goes to another node. The command corrects that afterwards with an ordinary move, which nodes of
-//! all releases understand.
+//! goes to another node. The command corrects that afterwards with an ordinary move.
 
 use super::{Goal, Services, find, listing::Snapshot};
-use crate::ui::Answer;
+use crate::{ui::Answer, ui::deadline::Deadline};
+use cman_client::locks::LockScope;
 use cman_service::{
     placement::{Placement, placement},
-    times::{POLL_INTERVAL, REQUEST_TIMEOUT},
+    times::REQUEST_TIMEOUT,
 };
 use cman_tool_support::Failure;
 use std::time::Instant;
@@ -22,9 +22,10 @@ impl Services<'_> {
         let config = self.configuration()?;
         let service = find(&config, name)?;
 
+        let mut changes = self.common.watch_locks(LockScope::Services)?;
         let began = Instant::now();
         let mut snapshot = self.wait(&mut daemon, &[name], Goal::Runs)?;
-        let running_since = Instant::now();
+        let report_limit = Deadline::after(Some(REQUEST_TIMEOUT));
         // A move is a stop and a second start, so it is assumed to take twice as long as this
         // start. It is skipped if less time is left, so that it does not turn this success into a
         // timeout.
@@ -37,12 +38,14 @@ impl Services<'_> {
             match placement(service.preferred_nodes(), &snapshot.reports(name), is_available) {
                 Placement::Stay => break,
                 // A better node has not said yet whether it can run the service.
-                Placement::WaitFor(node) if running_since.elapsed() >= REQUEST_TIMEOUT => {
+                Placement::WaitFor(node) if report_limit.has_passed() => {
                     let target = snapshot.name(node);
                     self.tell([format!("The preferred node {target} is not ready to run {name}.")]);
                     passed_over.push(node);
                 }
-                Placement::WaitFor(_) => self.deadline.sleep(POLL_INTERVAL),
+                Placement::WaitFor(_) => {
+                    changes.wait(report_limit.min(self.deadline).left())?;
+                }
                 Placement::MoveTo(node)
                     if self.deadline.left().is_some_and(|left| left < time_for_move) =>
                 {

@@ -21,7 +21,7 @@ pub(super) struct Proof {
 
 impl Proof {
     /// `mount_use` is the node's answer to the question which mounts of the service are in use. It
-    /// is `None` if the node has not answered, as with an earlier release.
+    /// is `None` if the node has not answered.
     pub(super) fn new(service: &ServiceConfig, node: &str, mount_use: Option<&[Line]>) -> Self {
         let name = &service.name;
         let mut proved = Vec::new();
@@ -40,9 +40,7 @@ impl Proof {
         let not_examined = |why: &str| format!("The mounts on {node} were not examined: {why}.");
         let mut warnings = Vec::new();
         if mount_use.is_none() {
-            warnings.push(not_examined(
-                "cman-services there is from an earlier release, or does not answer",
-            ));
+            warnings.push(not_examined("cman-services there does not answer"));
         }
         for line in mount_use.unwrap_or_default() {
             match line {
@@ -63,8 +61,7 @@ impl Proof {
     pub(super) fn add_connections(&mut self, node: &str, client: &str, answer: &[Line]) {
         for line in answer {
             match line {
-                // In this answer, a remark names an address to which the connection has succeeded.
-                Line::Remark(address) => {
+                Line::Connected(address) => {
                     self.proved.push(format!("{client} can connect to {address}"));
                     self.was_reached = true;
                 }

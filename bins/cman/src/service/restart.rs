@@ -58,11 +58,8 @@ impl Services<'_> {
         if inquiry::ask(self.common, &[holder], &Question::Restart(name.to_owned()))?.is_empty() {
             let node = snapshot.name(holder);
             return Err(Failure::new(
-                format!(
-                    "cman-services on {node} did not answer. Release 0.3.0 does not support \
-                     restarts."
-                ),
-                format!("Run `cman service stop {name}` and `cman service start {name}`."),
+                format!("cman-services on {node} did not answer."),
+                "See `systemctl status cman-services` there, and repeat the command.",
             ));
         }
         Ok(())

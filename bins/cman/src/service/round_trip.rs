@@ -13,9 +13,10 @@ use super::{
 };
 use crate::ui::Answer;
 use cman_config::{Config, ServiceConfig};
-use cman_service::inquiry::{CheckTrial, Line, Question};
+use cman_reports::HolderState;
+use cman_service::inquiry::{ConnectTrial, Line, Question};
 use cman_tool_support::Failure;
-use cman_types::{NodeId, holder_state::HolderState};
+use cman_types::NodeId;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -152,16 +153,16 @@ impl Services<'_> {
     /// keeps clients out.
     fn connect_from(&self, client: NodeId, service: &ServiceConfig) -> Result<Vec<Line>, Failure> {
         let Some(check) = &service.check else { return Ok(Vec::new()) };
-        if check.port.is_none() || service.addresses.is_empty() {
+        let Some(port) = check.port else { return Ok(Vec::new()) };
+        if service.addresses.is_empty() {
             return Ok(Vec::new());
         }
 
-        let question = Question::Check(CheckTrial {
+        let question = Question::Connect(ConnectTrial {
             service: service.name.clone(),
-            command: None,
-            port: check.port,
+            port,
             timeout: check.timeout,
-            client: Some(client.get()),
+            client: client.get(),
         });
         Ok(inquiry::ask(self.common, &[client], &question)?.remove(&client).unwrap_or_default())
     }

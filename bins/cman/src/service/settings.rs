@@ -27,9 +27,9 @@ use cman_config::{
     service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
+use cman_reports::HolderState;
 use cman_service::{Work, inquiry::Question};
 use cman_tool_support::Failure;
-use cman_types::holder_state::HolderState;
 use std::net::IpAddr;
 
 impl Services<'_> {

@@ -108,7 +108,7 @@ impl Services<'_> {
             let node = snapshot.name(*silent);
             return Err(Failure::new(
                 format!("The DRBD resource cannot be checked on {node}, which does not answer."),
-                format!("No service was changed. Start cman on {node}, or upgrade it there."),
+                format!("No service was changed. Start cman on {node}."),
             ));
         }
 
@@ -163,14 +163,12 @@ impl Services<'_> {
         let nodes = present_nodes(service, &config, &snapshot);
         let reports = snapshot.reports(name);
 
-        // With these three roles, something keeps the node from even trying. As there is no
+        // In these cases, something keeps the node from even trying. As there is no
         // candidate (see below), any other report means that the node has failed.
         let has_failed = |&node: &NodeId| {
             reports.iter().any(|report| {
-                let has_not_tried = matches!(
-                    report.role(),
-                    Role::NotReady(_) | Role::Occupied(_) | Role::ForeignUse(_)
-                );
+                let has_not_tried = report.is_not_ready()
+                    || matches!(report.role(), Role::Occupied(_) | Role::ForeignUse(_));
                 report.node() == node && !has_not_tried
             })
         };

@@ -3,24 +3,17 @@
 //! A command only changes the configuration or moves a lock. The *keepers*, one program on each
 //! node, then start and stop the services. Each keeper requests the lock of each service that is
 //! meant for its node, and reports its state in that request. The *holder* of the lock runs the
-//! service, and a *candidate* is a node that is willing to. This module polls the reports until the
+//! service, and a *candidate* is a node that is willing to. This module follows the reports until the
 //! [`Goal`] is reached, until it clearly cannot be reached, or until the command times out.
 
 use super::{Services, listing::Snapshot};
 use crate::ui::deadline::{Deadline, timed_out};
-use cman_client::{Connection, ipc::services::ServiceState};
+use cman_client::{Connection, ipc::services::ServiceState, locks::LockScope};
 use cman_config::ServiceConfig;
+use cman_reports::HolderState;
 use cman_service::times::{REQUEST_TIMEOUT, STANDBY_WAIT_MAX};
 use cman_tool_support::Failure;
-use cman_types::holder_state::HolderState;
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
-
-/// The pause between two polls starts at `POLL_MIN`, and doubles up to `POLL_MAX`.
-const POLL_MIN: Duration = Duration::from_millis(5);
-pub(super) const POLL_MAX: Duration = Duration::from_millis(100);
+use std::collections::BTreeSet;
 
 /// What a command waits for.
 #[derive(Clone, Copy, Debug)]
@@ -43,13 +36,14 @@ impl Services<'_> {
     pub(super) fn wait_for_fresh_check(&self, service: &ServiceConfig) -> Result<(), Failure> {
         let Some(check) = &service.check else { return Ok(()) };
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
-        let next_result = Deadline::after(Some(check.interval + check.timeout));
-        while !next_result.has_passed() && !self.deadline.has_passed() {
+        let mut changes = self.common.watch_locks(LockScope::Services)?;
+        let limit = Deadline::after(Some(check.interval + check.timeout)).min(self.deadline);
+        while !limit.has_passed() {
             let state = Snapshot::read(&mut daemon)?.holder_state(&service.name);
             if !matches!(state, Some(HolderState::Unhealthy(_))) {
                 break;
             }
-            self.deadline.sleep(POLL_MAX);
+            changes.wait(limit.left())?;
         }
         Ok(())
     }
@@ -62,9 +56,10 @@ impl Services<'_> {
         names: &[&str],
         goal: Goal<'_>,
     ) -> Result<Snapshot, Failure> {
-        let began = Instant::now();
-        let mut pause = POLL_MIN;
-        let mut last_had_candidate = began;
+        let mut changes = self.common.watch_locks(LockScope::Services)?;
+        let standby_limit = Deadline::after(Some(STANDBY_WAIT_MAX)).min(self.deadline);
+        // Set while no node is a candidate.
+        let mut candidate_limit = None;
         let mut printed = BTreeSet::new();
         loop {
             let snapshot = Snapshot::read(daemon)?;
@@ -74,19 +69,21 @@ impl Services<'_> {
             if pending.is_empty() {
                 // The next command may move a service, so its other nodes get a moment to report.
                 let have_reported = names.iter().all(|name| have_all_reported(&snapshot, name));
-                if have_reported || began.elapsed() > STANDBY_WAIT_MAX || self.deadline.has_passed()
-                {
+                if have_reported || standby_limit.has_passed() {
                     return Ok(snapshot);
                 }
-                self.deadline.sleep(pause);
+                candidate_limit = None;
+                changes.wait(standby_limit.left())?;
                 continue;
             }
 
             // A candidate may need a while to show up, so the lack of one is tolerated for a time.
-            if !pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
-                last_had_candidate = Instant::now();
+            if pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
+                candidate_limit.get_or_insert_with(|| Deadline::after(Some(REQUEST_TIMEOUT)));
+            } else {
+                candidate_limit = None;
             }
-            let lacks_candidates = last_had_candidate.elapsed() > REQUEST_TIMEOUT;
+            let lacks_candidates = candidate_limit.is_some_and(Deadline::has_passed);
             let sentences = pending.iter().map(|name| snapshot.row(name).sentence() + ".");
             let sentences = sentences.collect::<Vec<_>>().join(" ");
             if lacks_candidates || pending.iter().all(|name| has_failed(&snapshot, name, goal)) {
@@ -100,8 +97,7 @@ impl Services<'_> {
             let delayed = pending.iter().filter(|name| is_delayed(&snapshot, name));
             let news = delayed.map(|name| format!("{}. Waiting.", snapshot.row(name).sentence()));
             self.tell(news.filter(|sentence| printed.insert(sentence.clone())));
-            self.deadline.sleep(pause);
-            pause = (pause * 2).min(POLL_MAX);
+            changes.wait(candidate_limit.unwrap_or(self.deadline).min(self.deadline).left())?;
         }
     }
 }

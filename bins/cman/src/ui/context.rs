@@ -11,6 +11,7 @@ use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
     ipc::{StatusReply, paths},
+    locks::{LockScope, LockWatch},
 };
 use cman_edit::EditableFile;
 use cman_tool_support::Failure;
@@ -87,6 +88,11 @@ impl Common {
     /// Opens a connection for changes.
     pub(crate) fn connect_admin(&self) -> Result<Connection, Error> {
         self.open(Socket::Admin, REPLY_TIMEOUT)
+    }
+
+    /// Subscribes to changes of the table of locks. Do this before the first reading of the table.
+    pub(crate) fn watch_locks(&self, scope: LockScope) -> Result<LockWatch, Error> {
+        LockWatch::open(&self.run_dir, Socket::Admin, output::program(), scope)
     }
 
     /// Opens a connection for optional information, so that a daemon that hangs does not hold up

@@ -85,6 +85,11 @@ impl Deadline {
         is_true
     }
 
+    /// The earlier of this limit and another one.
+    pub(crate) fn min(self, other: Self) -> Self {
+        Self(self.0.into_iter().chain(other.0).min())
+    }
+
     /// Sleeps for `span`, but not beyond the limit.
     pub(crate) fn sleep(self, span: Duration) {
         std::thread::sleep(self.left().map_or(span, |left| left.min(span)));

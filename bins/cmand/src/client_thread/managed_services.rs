@@ -33,6 +33,7 @@ pub(crate) async fn run(context: Arc<Context>) {
     // Set while a service waits to start, or this task waits for the events of a new view (list of
     // members).
     let mut is_waiting = false;
+    let mut last_services = Vec::new();
     loop {
         let changed = context.engine.control.services_changed.notified();
         let is_pending = is_waiting || reported.is_pending() || context.outages.log().is_pending();
@@ -63,6 +64,13 @@ pub(crate) async fn run(context: Arc<Context>) {
                 (services, interruptions, log.share(observations))
             });
         is_waiting = services.iter().any(|service| service.state == ServiceState::Waiting);
+
+        // A state can change with time alone, for example when a node has failed to report in time.
+        // Commands that wait for a service must learn of that too (LK-20).
+        if services != last_services {
+            last_services.clone_from(&services);
+            context.engine.control.lock_changes.of_services.announce();
+        }
 
         for event in interruptions {
             reported.force_next_event(&event.service);

@@ -320,6 +320,12 @@ impl ClientConnection {
             Request::Subscribe => return self.subscribe().await,
             Request::Classic(request) => vec![self.handle_classic(request).await?],
             Request::Corosync(request) => vec![self.handle_corosync(request).await?],
+            Request::LockChanges { is_for_all, seen } => {
+                let control = self.context.engine.control.clone();
+                let changes = &control.lock_changes;
+                let counter = if is_for_all { &changes.of_all } else { &changes.of_services };
+                vec![Reply::LockChanges(self.wait_for(counter.differs_from(seen)).await?)]
+            }
             Request::PastEvents => {
                 self.send_frames(self.context.events.history.latest()).await?;
                 vec![Reply::Done]
@@ -353,8 +359,7 @@ impl ClientConnection {
     fn prepare_lists(&self, reply: Reply) -> Vec<Reply> {
         match reply {
             Reply::LockList(list) if self.peer.has(Permission::Secrets) => locks::split_list(list),
-            // Some lock requests carry questions about services, whose parameters may be secret.
-            Reply::LockList(list) => locks::split_list(locks::without_questions(list)),
+            Reply::LockList(list) => locks::split_list(locks::without_internal(list)),
             reply => group_list::split_reply(reply),
         }
     }

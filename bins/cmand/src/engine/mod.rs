@@ -10,6 +10,7 @@ pub(crate) mod companion;
 pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod further_links;
+mod lock_changes;
 pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod record_file;
@@ -189,6 +190,8 @@ pub(crate) struct EngineControl {
     pub(crate) stopping: AtomicBool,
     /// Notified when the locks of services may have changed.
     pub(crate) services_changed: Notify,
+    /// For the clients that wait for changes of the locks.
+    pub(crate) lock_changes: lock_changes::LockChanges,
 }
 
 /// Sends commands to the engine thread. Clones reach the same thread.

@@ -92,7 +92,7 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;
             // The flight recorder has this node's recent inputs. Messages to the programs that run
             // services may contain secret parameters, so they are removed (KP-39).
-            let marker = cman_service::inquiry::PREFIX.as_bytes();
+            let marker = cman_types::lock::INTERNAL_PREFIX.as_bytes();
             // This takes long, so it yields to other tasks now and then. It is not moved to the
             // pool of threads for blocking work, because each of those would keep megabytes of
             // locked memory afterwards.

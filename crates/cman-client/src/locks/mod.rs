@@ -30,9 +30,13 @@ mod session;
 mod single;
 #[cfg(feature = "tokio")]
 pub mod tokio;
+mod watch;
 
 pub use blocking::Lock;
 pub use cman_ipc::locks::{Grant, Hindrance, ListedLock, LockChange};
-pub use cman_types::lock::{BadLockName, LockKind, LockName, LockTerms, MoveTarget, STOP_TIME};
+pub use cman_types::lock::{
+    BadLockName, LockKind, LockName, LockTerms, MoveTarget, Payload, STOP_TIME,
+};
 pub use session::{LockEvent, LockSession, RequestId};
 pub use single::LockEnd;
+pub use watch::{LockScope, LockWatch};

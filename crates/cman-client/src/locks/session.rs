@@ -6,7 +6,7 @@
 //! page*, where [`LockSession::held_at`] checks it. For the same reason sending never blocks:
 //! requests that do not fit into the socket are buffered.
 
-use super::{Grant, LockChange, LockName, LockTerms};
+use super::{Grant, LockChange, LockName, LockTerms, Payload};
 use crate::{
     connection::{REPLY_TIMEOUT, Socket},
     daemon_socket::from_now,
@@ -89,10 +89,16 @@ impl LockSession {
     ///
     /// # Errors
     /// The connection has ended.
-    pub fn request(&mut self, terms: LockTerms) -> Result<RequestId, Error> {
+    pub fn request(&mut self, mut terms: LockTerms) -> Result<RequestId, Error> {
         self.last_id += 1;
-        self.send(KeeperRequest::Acquire { id: self.last_id, terms })?;
-        Ok(RequestId(self.last_id))
+        let id = self.last_id;
+        let payload = std::mem::take(&mut terms.payload);
+        if payload.as_bytes().is_empty() {
+            self.send(KeeperRequest::Acquire { id, terms })?;
+        } else {
+            self.send(KeeperRequest::AcquireWithPayload { id, terms, payload })?;
+        }
+        Ok(RequestId(id))
     }
 
     /// Ends a request, whether it is waiting, holds the lock or has lost it. The work under the
@@ -111,6 +117,29 @@ impl LockSession {
     /// The connection has ended.
     pub fn describe(&mut self, RequestId(id): RequestId, note: &str) -> Result<(), Error> {
         self.send(KeeperRequest::Describe { id, note: note.to_owned() })
+    }
+
+    /// Replaces the payload of a request.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub fn amend(&mut self, RequestId(id): RequestId, payload: Payload) -> Result<(), Error> {
+        self.send(KeeperRequest::Amend { id, payload })
+    }
+
+    /// Waits until the socket has taken all requests. A program that reads no events calls this
+    /// after large requests.
+    ///
+    /// # Errors
+    /// The connection has ended, or the daemon has stopped reading.
+    pub fn finish_sending(&mut self) -> Result<(), Error> {
+        while !self.unsent.is_empty() {
+            if !self.wire.socket.wait(PollFlags::OUT, from_now(REPLY_TIMEOUT))? {
+                return Err(Error::TimedOut { after: REPLY_TIMEOUT });
+            }
+            self.flush()?;
+        }
+        Ok(())
     }
 
     /// Lets the daemon release the locks that a dead *keeper* has left behind, except for those in

@@ -8,10 +8,9 @@ use crate::{Observations, current_locks};
 use cman_config::Config;
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_service::{
-    drbd,
+    details, drbd,
     reports::{self, Report},
     status::unhealthy_alarms,
-    warnings,
 };
 use cman_verdict::alerts;
 
@@ -27,7 +26,7 @@ pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     // empty.
     let locks = current_locks(status, locks);
     problems.extend(unhealthy_alarms(config, locks));
-    problems.extend(warnings::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
+    problems.extend(details::warning_alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     // DRBD keeps a copy of the data on each of two nodes. A node without quorum cannot judge these
     // copies, because the other node may be running the service in another partition.
     if status.quorate {

@@ -12,7 +12,11 @@ use cman_ipc::{
     outages::{OutageKind, Sight},
     services::{ServiceState, ServiceStatus},
 };
-use cman_service::{failures::Interruption, planned_stop};
+use cman_reports::{HolderState, PlannedStop, Reason};
+use cman_service::{
+    details::{self, Interruption},
+    reports::{Holder, Report, Reports, Role},
+};
 use cman_types::NodeId;
 use core::time::Duration;
 
@@ -38,12 +42,8 @@ impl Cause {
         Self { unnoticed, ..Self::new(OutageKind::Planned, text) }
     }
 
-    /// Classifies the reason that a node has reported for stopping the service.
-    fn of_reason(reason: &str) -> Self {
-        match planned_stop::cause(reason) {
-            Some(text) => Self::new(OutageKind::Planned, text),
-            None => Self::new(OutageKind::Failure, reason),
-        }
+    fn of_planned_stop(stop: PlannedStop) -> Self {
+        Self::new(OutageKind::Planned, stop.in_history())
     }
 
     fn crash(node: &str) -> Self {
@@ -55,7 +55,7 @@ impl Cause {
     }
 
     pub(super) fn handed_over() -> Self {
-        Self::of_reason(planned_stop::HANDED_OVER)
+        Self::of_planned_stop(PlannedStop::HandedOver)
     }
 
     pub(super) fn stopped(service: &ServiceStatus) -> Self {
@@ -129,12 +129,12 @@ fn on_healthy_member(
     node: NodeId,
 ) -> Option<Cause> {
     let name = seen.config.node_name(node);
-    let interruption = Interruption::of(&service.name, node, seen.locks);
+    let interruption = details::interruption(&service.name, node, seen.locks);
     let configured = seen.config.services.iter().find(|other| other.name == service.name);
     // The *steps* of a service are its systemd units, mounts and the like, but not its addresses.
     let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
 
-    let cause = match reported_by(service, node) {
+    let cause = match reported_by(seen, service, node) {
         Some(cause) => cause,
         // The node has released the service, and may report why in a moment.
         None if service.node != Some(node) => return None,
@@ -174,10 +174,11 @@ pub(super) fn of_failed_start(
 
     let has_crashed = service.node == Some(node)
         && matches!(
-            Interruption::of(&service.name, node, seen.locks),
+            details::interruption(&service.name, node, seen.locks),
             Some(Interruption::Failure { .. })
         );
-    let cause = reported_by(service, node).or_else(|| has_crashed.then(|| Cause::crash(&name)));
+    let cause =
+        reported_by(seen, service, node).or_else(|| has_crashed.then(|| Cause::crash(&name)));
     cause.filter(|cause| cause.kind == OutageKind::Failure)
 }
 
@@ -193,13 +194,27 @@ pub(super) fn of_hindrance(service: &ServiceStatus) -> Option<Cause> {
 }
 
 /// Why the service does not run on `node`, according to that node.
-fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
-    if service.node == Some(node) && !service.reason.is_empty() {
-        return Some(Cause::of_reason(&service.reason));
-    }
-    // The stop was too quick to be seen. After a failure the node backs off, and reports why.
-    let obstacle = service.obstacles.iter().find(|obstacle| obstacle.node == node)?;
-    (!obstacle.is_intended).then(|| Cause::of_reason(&obstacle.text))
+fn reported_by(seen: &Observations<'_>, service: &ServiceStatus, node: NodeId) -> Option<Cause> {
+    let text = if service.node == Some(node) && !service.reason.is_empty() {
+        &service.reason
+    } else {
+        // The stop was too quick to be seen. After a failure the node backs off, and reports why.
+        let obstacle = service.obstacles.iter().find(|obstacle| obstacle.node == node)?;
+        if obstacle.is_intended {
+            return None;
+        }
+        &obstacle.text
+    };
+
+    let reason = match Reports::of(&service.name, seen.locks).of_node(node).map(Report::role) {
+        Some(Role::Holder(Holder { state: HolderState::Stopping(reason), .. }))
+        | Some(Role::Obstacle(reason)) => Some(reason),
+        _ => None,
+    };
+    Some(match reason {
+        Some(Reason::Planned(stop)) => Cause::of_planned_stop(stop),
+        _ => Cause::new(OutageKind::Failure, text),
+    })
 }
 
 /// How long a node has been silent when the others remove it. Only the node that leads the members

@@ -12,7 +12,7 @@ use crate::{
     problems::{Problem, ProblemCode},
     services::{InterruptionEvent, ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
+use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget, Payload};
 
 pub(super) fn all() -> Vec<Message> {
     let name = LockName::of_service("web").expect("a name");
@@ -24,18 +24,23 @@ pub(super) fn all() -> Vec<Message> {
         note: "starting".to_owned(),
         ..LockTerms::new(name.clone())
     };
+    let payload = Payload::from(vec![1, 2, 3]);
     let hindrance = Hindrance::Fencing(vec![id(2), id(300)]);
     let change = LockChange::Busy(hindrance.clone());
     let requests = vec![ListedLock {
         node,
-        terms: terms.clone(),
+        terms: LockTerms { payload: payload.clone(), ..terms.clone() },
         token: Some(1 << 52),
         hindrance: Some(hindrance),
     }];
 
     let keeper = |request| Message::Request(Request::Keeper(request));
     vec![
-        keeper(KeeperRequest::Acquire { id: 1, terms }),
+        keeper(KeeperRequest::Acquire { id: 1, terms: terms.clone() }),
+        keeper(KeeperRequest::AcquireWithPayload { id: 1, terms, payload: payload.clone() }),
+        keeper(KeeperRequest::Amend { id: 1, payload }),
+        Message::Request(Request::LockChanges { is_for_all: true, seen: 300 }),
+        Message::Reply(Reply::LockChanges(301)),
         keeper(KeeperRequest::Release { id: 2 }),
         keeper(KeeperRequest::Describe { id: 3, note: "stopping".into() }),
         keeper(KeeperRequest::Sweep { remaining: vec![name.clone()] }),

@@ -5,6 +5,7 @@
 
 use super::*;
 use cman_ipc::locks::ListedLock;
+use cman_reports::{Content, HolderState, ServiceReport};
 use cman_types::NodeId;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
@@ -47,13 +48,14 @@ fn config_with_n2(n2_attributes: &str, services: &[&str]) -> Config {
 
 /// n2 holds the lock of the service `app`.
 fn app_held() -> ServiceHolders {
-    app_held_with_note("")
+    app_held_in(HolderState::Running)
 }
 
-/// Like [`app_held`]. The note is what n2 reports about the state of the service.
-fn app_held_with_note(note: &str) -> ServiceHolders {
+/// Like [`app_held`]. The state is what n2 reports about the service.
+fn app_held_in(state: HolderState) -> ServiceHolders {
     let name = LockName::of_service("app").unwrap();
-    let terms = LockTerms { note: note.to_owned(), ..LockTerms::new(name) };
+    let terms =
+        LockTerms { payload: ServiceReport::Holder(state).to_payload(), ..LockTerms::new(name) };
     let listed = vec![ListedLock { node: n2(), terms, token: Some(HELD_TOKEN), hindrance: None }];
     ServiceHolders { listed, ..ServiceHolders::default() }
 }
@@ -153,7 +155,7 @@ fn a_former_unit_is_not_reused_while_the_holder_may_still_run_it() {
     // n2 got its lock before `app` was changed.
     let redefined = ServiceHolders { redefined: vec![HELD_TOKEN], ..app_held() };
     // Token 0 means that a restarted daemon holds the lock for a unit that it did not start.
-    let mut inherited = app_held_with_note("stopping: its daemon has ended");
+    let mut inherited = app_held_in(HolderState::Stopping("its daemon has ended".into()));
     inherited.listed[0].token = Some(0);
     for holders in [redefined, inherited] {
         assert!(refusal(&old, &new, &holders).contains("app still stops on n2"));
@@ -169,8 +171,12 @@ fn a_service_can_be_added_while_an_unrelated_one_is_stopping() {
     for app in [APP, "name='app' unit='app' enabled='0'"] {
         let old = config(&[app]);
         let new = config(&[app, "name='web' unit='web'"]);
-        for note in ["stopping: it moves", "stopping: delayed: app.service", "cannot stop: app"] {
-            assert_eq!(refusal(&old, &new, &app_held_with_note(note)), "", "{note}");
+        for state in [
+            HolderState::Stopping("it moves".into()),
+            HolderState::StopDelayed("app.service".into()),
+            HolderState::Stuck("app".into()),
+        ] {
+            assert_eq!(refusal(&old, &new, &app_held_in(state.clone())), "", "{state}");
         }
     }
 }

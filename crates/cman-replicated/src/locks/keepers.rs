@@ -45,7 +45,11 @@ use crate::{
     message::Message,
     output::{Outbox, Output, Session},
 };
-use cman_types::{Epoch, Instant, NodeId, NodeSet, holder_state::HolderState, lock::REQUESTS_MAX};
+use cman_reports::{Content, HolderState, ServiceReport};
+use cman_types::{
+    Epoch, Instant, NodeId, NodeSet,
+    lock::{Payload, REQUESTS_MAX},
+};
 use fenced_units::FencedUnits;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,9 +67,8 @@ struct OwnRequest {
     /// time, this request takes the lock instead (LK-10).
     overtakes_at: Option<Instant>,
     /// While this node is cut off from its storage, a waiting request stops being a *candidate*,
-    /// which may win, and its *note*, a text for operators, says why. This is its original note,
-    /// which is restored afterwards.
-    note_as_candidate: Option<String>,
+    /// which may win, and says why. These are its original terms, which are restored afterwards.
+    terms_as_candidate: Option<LockTerms>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -128,6 +131,8 @@ pub(crate) struct Locks {
     due: Instant,
     /// A counter that grows whenever the locks of services may have changed.
     pub(super) service_changes: u64,
+    /// How many operations on all other locks have been delivered.
+    pub(super) other_changes: u64,
 }
 
 /// Inputs from the configuration and the cluster, and queries.
@@ -152,6 +157,7 @@ impl Locks {
             changed: BTreeSet::new(),
             due: Instant::FAR,
             service_changes: 0,
+            other_changes: 0,
         }
     }
 
@@ -165,7 +171,8 @@ impl Locks {
         // Only the name of the lock has survived the restart. The unit may be one that writes to
         // shared storage and needs fencing, so assume that it is.
         let kind = LockKind::FencedUnit;
-        let terms = LockTerms { kind, note: abandoned_note(), ..LockTerms::new(name) };
+        let mut terms = LockTerms { kind, ..LockTerms::new(name) };
+        show_abandoned(&mut terms);
         let number = self.add(None, terms.clone(), Phase::Ending { ends_at: Instant::FAR });
         // Requests are ranked by the view in which they arrived, and their position in it.
         let before_any_view = (0, 0);
@@ -196,6 +203,7 @@ impl Locks {
     /// node was lost, the gate begins to wait for its work to stop (LK-04).
     pub(crate) fn on_view(&mut self, now: Instant, epoch: Epoch, kept: &NodeSet, any_lost: bool) {
         self.table.on_view(epoch, kept);
+        self.service_changes += 1;
         if any_lost {
             self.gate.lost_at = now;
         }
@@ -225,6 +233,8 @@ impl Locks {
         // The reserved names are those that cman itself uses, such as the locks of services.
         if name.is_reserved() {
             self.service_changes += 1;
+        } else {
+            self.other_changes += 1;
         }
         self.changed.insert(name.clone());
 
@@ -303,7 +313,7 @@ impl Locks {
         if let Some(client) = client {
             self.numbers.insert(client, number);
         }
-        let own = OwnRequest { client, terms, phase, overtakes_at: None, note_as_candidate: None };
+        let own = OwnRequest { client, terms, phase, overtakes_at: None, terms_as_candidate: None };
         self.own.insert(number, own);
         number
     }
@@ -337,15 +347,16 @@ impl Locks {
         self.send(number, Phase::Taking, out, |name| LockOperation::Take { name, number });
     }
 
-    /// Changes the note of a request, or whether it is a candidate, and informs all members.
+    /// Changes what a request carries, or whether it is a candidate, and informs all members.
     fn update(&mut self, number: u64, out: &mut Outbox, change: impl FnOnce(&mut LockTerms)) {
         let Some(OwnRequest { terms, .. }) = self.own.get_mut(&number) else { return };
-        let before = terms.clone();
-        change(terms);
+        let mut changed = terms.clone();
+        change(&mut changed);
 
-        if *terms != before {
-            let LockTerms { name, is_candidate, note, .. } = terms.clone();
-            let update = LockOperation::Update { name, number, is_candidate, note };
+        if changed != *terms && changed.is_within_limits() {
+            terms.clone_from(&changed);
+            let LockTerms { name, is_candidate, note, payload, .. } = changed;
+            let update = LockOperation::Update { name, number, is_candidate, note, payload };
             out.multicast(&Message::Lock(update));
         }
     }
@@ -399,7 +410,19 @@ impl Locks {
     }
 }
 
-/// The note that operators see on a holder whose work may still be running without a keeper.
-fn abandoned_note() -> String {
-    HolderState::Stopping("its keeper or its daemon has ended".to_owned()).to_string()
+/// Lets a request say what this node has done to it, in place of what its client has said. The lock
+/// of a service gets the report itself, and that of a user's program gets its text as a note.
+fn show(terms: &mut LockTerms, report: &ServiceReport) {
+    if terms.name.is_service() {
+        terms.payload = report.to_payload();
+    } else if !terms.name.is_internal() {
+        terms.note = report.to_string();
+        terms.payload = Payload::default();
+    }
+}
+
+/// Marks a holder whose work may still be running without a keeper.
+fn show_abandoned(terms: &mut LockTerms) {
+    let state = HolderState::Stopping("its keeper or its daemon has ended".into());
+    show(terms, &ServiceReport::Holder(state));
 }

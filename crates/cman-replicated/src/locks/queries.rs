@@ -140,6 +140,12 @@ impl ReplicatedState {
         self.locks.service_changes
     }
 
+    /// A number that changes whenever any lock may have changed.
+    #[must_use]
+    pub const fn lock_changes(&self) -> u64 {
+        self.locks.service_changes + self.locks.other_changes
+    }
+
     /// If the locks need a new view, the lowest epoch that it may have.
     ///
     /// The fencing token of a grant consists of the view's epoch and a counter. So a new view is

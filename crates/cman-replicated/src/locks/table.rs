@@ -10,12 +10,13 @@
 //! cleanly (LK-06).
 
 use crate::message::AllSnapshots;
+use cman_reports::{Content, ServiceReport};
 use cman_types::{
     Epoch, NodeId, NodeSet,
-    lock::{LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX},
+    lock::{LockName, LockTerms, MoveTarget, Payload, REQUESTS_MAX},
 };
 use cman_wire::{choice, field::Item, record};
-use core::ops::Bound;
+use core::{cmp::Reverse, ops::Bound};
 use std::collections::BTreeMap;
 
 /// A token is the epoch of a view, followed by this many bits that count its grants (LK-02).
@@ -43,9 +44,9 @@ pub(crate) enum LockOperation {
     /// Removes the request. If it held the lock and never lost it, `held_in` is the view in which
     /// the release was sent, and the next request may become its heir (LK-06).
     Release { name: LockName, number: u64, held_in: Option<Epoch> },
-    /// Changes the text that operators see with the request, and whether it is a *candidate*. Only
-    /// a candidate can win the lock.
-    Update { name: LockName, number: u64, is_candidate: bool, note: String },
+    /// Changes what the request carries, and whether it is a *candidate*. Only a candidate can win
+    /// the lock.
+    Update { name: LockName, number: u64, is_candidate: bool, note: String, payload: Payload },
     /// Chooses the next holder, and asks the current one to release the lock (LK-08).
     Move { name: LockName, target: MoveTarget },
 }
@@ -55,7 +56,7 @@ choice!(LockOperation {
     2 = Take { name, number },
     3 = Yield { name, number },
     4 = Release { name, number, held_in },
-    5 = Update { name, number, is_candidate, note },
+    5 = Update { name, number, is_candidate, note, payload },
     6 = Move { name, target },
     7 = Overtake { name, number },
 });
@@ -138,7 +139,7 @@ impl Entry {
 
     /// The sort key (LK-01). The requests for a lock come in this order:
     ///
-    /// 1. holders;
+    /// 1. holders, the strongest first;
     /// 2. requests that *occupy* the lock because its work has been found running without it. They
     ///    never win, and in this position they keep all others from winning;
     /// 3. candidates: the one that a move has chosen, and then the others by rank and by age;
@@ -147,7 +148,17 @@ impl Entry {
         let Self { terms, .. } = self;
         // The conditions are negated because `false` sorts before `true`.
         let class = (!self.is_holder(), !terms.is_occupied, !terms.is_candidate, !self.is_chosen);
-        (class, terms.rank, self.arrival, self.node, self.number)
+        (class, Reverse(self.strength()), terms.rank, self.arrival, self.node, self.number)
+    }
+
+    /// Decides which of several holders keeps the lock after a merge (LK-11). A holder that is
+    /// working beats one that is about to stop anyway. Next comes the higher token, because a
+    /// resource that checks tokens refuses the other holder. The lower node id breaks a tie.
+    fn strength(&self) -> Option<(bool, u64, Reverse<NodeId>)> {
+        let token = self.token?;
+        let report = ServiceReport::of(&self.terms);
+        let is_stopping = report.is_some_and(|report| report.holder_state().is_ending());
+        Some((!self.is_revoked && !is_stopping, token, Reverse(self.node)))
     }
 
     pub(super) const fn is_holder(&self) -> bool {
@@ -260,14 +271,14 @@ impl Table {
             LockOperation::Release { name, number, held_in } => {
                 self.release(&name, (sender, number), held_in);
             }
-            LockOperation::Update { name, number, is_candidate, note } => {
-                // A correct node cuts its notes off, so a longer one makes the operation invalid.
-                if note.len() <= NOTE_BYTES_MAX {
-                    self.change(&name, (sender, number), |entry| {
-                        entry.terms.is_candidate = is_candidate;
-                        entry.terms.note = note;
-                    });
-                }
+            LockOperation::Update { name, number, is_candidate, note, payload } => {
+                self.change(&name, (sender, number), |entry| {
+                    let terms = LockTerms { is_candidate, note, payload, ..entry.terms.clone() };
+                    // A correct node keeps to the limits, so the operation is otherwise invalid.
+                    if terms.is_within_limits() {
+                        entry.terms = terms;
+                    }
+                });
             }
             LockOperation::Move { name, target } => self.apply_move(&name, sender, target),
         }

@@ -8,20 +8,18 @@
 //! its copy, in a request that never wins a lock. All these locks have internal names, so users
 //! neither see nor request them.
 
-use crate::{inquiry, reports::Reports};
+use crate::reports::Reports;
 use cman_ipc::{
     copies::{CopyLink, CopyState, DataCopy},
     locks::ListedLock,
 };
+use cman_reports::{Content, Topic};
 use cman_types::{
     NodeId,
-    lock::{BadLockName, LockKind, LockTerms},
-    lock_message::{LockMessage, rank},
+    lock::{BadLockName, LockKind, LockName, LockTerms},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-
-const LOCK_PREFIX: &str = "drbd/lock/";
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One of the two copy locks of a service, as one node sees them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,54 +30,61 @@ pub enum CopyLock {
     Partner,
 }
 
+/// The payload of a request for a copy lock: which copy the lock stands for.
+#[derive(Serialize, Deserialize)]
+struct LockedCopy {
+    service: String,
+    /// The id of the node that has the copy.
+    owner: u32,
+}
+
+impl Content for LockedCopy {
+    const TOPIC: Topic = Topic::CopyLock;
+}
+
 /// The request for the copy lock of the node `owner`.
 pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadLockName> {
-    let name = inquiry::name(&format!("{LOCK_PREFIX}{service}/{owner}"))?;
+    let name = LockName::internal(&format!("drbd/lock/{service}/{owner}"))?;
+    let payload = LockedCopy { service: service.to_owned(), owner: owner.get() }.to_payload();
     // The kind of a lock decides how long the next holder waits for a former one that was lost. No
     // work runs under this lock, so it has the kind with the shortest wait, `Address`. In
     // particular, frozen writes do not have to wait until a dead standby has been fenced.
-    Ok(LockTerms { kind: LockKind::Address, rank: rank::DRBD, ..LockTerms::new(name) })
+    Ok(LockTerms { kind: LockKind::Address, payload, ..LockTerms::new(name) })
 }
 
-/// What a keeper publishes about its copy. It travels as JSON in the note of a request.
+/// What a keeper publishes about its copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     pub(super) copy: DataCopy,
     /// The fencing token of the partner's copy lock that this node confirms (DR-05).
     pub(super) confirms: Option<u64>,
     /// Whether DRBD has stored on this node that the peer is outdated, so that this node wrote
-    /// last. This is called the *mark*. Release 0.5.0 does not report it.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    /// last. This is called the *mark*.
     pub(super) has_mark: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ReportMessage {
+    service: String,
+    report: Report,
+}
+
+impl Content for ReportMessage {
+    const TOPIC: Topic = Topic::CopyReport;
 }
 
 impl Report {
     pub(super) fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
-        let json = serde_json::to_string(self).unwrap_or_default();
-        LockMessage::DrbdReport { service, json: &json }.encode()
+        let name = LockName::internal(&format!("drbd/report/{service}"))?;
+        Ok(ReportMessage { service: service.to_owned(), report: *self }.to_message(name))
     }
 
     /// The reports about a service. A node has two for a moment when it replaces its report, and
     /// the newer one is listed last.
     pub(super) fn all(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
-        let mut reports = BTreeMap::new();
-        for lock in locks {
-            if let Some(LockMessage::DrbdReport { service: subject, json }) =
-                LockMessage::decode(&lock.terms)
-                && subject == service
-                && let Ok(report) = serde_json::from_str(json)
-            {
-                reports.insert(lock.node, report);
-            }
-        }
-        reports
+        let messages = ReportMessage::all(locks).filter(|(_, message)| message.service == service);
+        messages.map(|(node, message)| (node, message.report)).collect()
     }
-}
-
-/// The service and the owner that the name of a copy lock states; `None` for any other lock.
-fn service_and_owner(lock: &ListedLock) -> Option<(&str, &str)> {
-    let id = lock.terms.name.as_str().strip_prefix(inquiry::PREFIX)?;
-    id.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')
 }
 
 /// What the table of locks tells a keeper about the other node of a DRBD service.
@@ -102,11 +107,9 @@ pub struct PartnerView {
 impl PartnerView {
     /// The view of the node `own` for each service whose keepers report on DRBD.
     pub fn all(locks: &[ListedLock], own: NodeId) -> BTreeMap<String, Self> {
-        let services = locks.iter().filter_map(|lock| match LockMessage::decode(&lock.terms)? {
-            LockMessage::DrbdReport { service, .. } => Some(service),
-            _ => None,
-        });
-        services.map(|service| (service.to_owned(), Self::of(service, locks, own))).collect()
+        let services: BTreeSet<_> =
+            ReportMessage::all(locks).map(|(_, message)| message.service).collect();
+        services.iter().map(|service| (service.clone(), Self::of(service, locks, own))).collect()
     }
 
     fn of(service: &str, locks: &[ListedLock], own: NodeId) -> Self {
@@ -114,17 +117,17 @@ impl PartnerView {
         let mut own_token = None;
         let mut is_own_lock_wanted = false;
         for lock in locks {
-            let parts = service_and_owner(lock);
-            let Some((_, owner)) = parts.filter(|(name, _)| *name == service) else { continue };
+            let copy = LockedCopy::of(&lock.terms).filter(|copy| copy.service == service);
+            let Some(LockedCopy { owner, .. }) = copy else { continue };
             // `owner` is the node whose copy the lock stands for, and `lock.node` has made the
             // request. They differ if a node wants to take its partner's lock away.
-            let is_from_owner = owner == lock.node.to_string();
+            let is_from_owner = owner == lock.node.get();
             let is_from_this_node = lock.node == own;
             if is_from_owner && is_from_this_node {
                 own_token = own_token.max(lock.token);
             } else if is_from_owner {
                 view.token = view.token.max(lock.token);
-            } else if !is_from_this_node && owner == own.to_string() {
+            } else if !is_from_this_node && owner == own.get() {
                 is_own_lock_wanted = true;
             }
         }
@@ -147,5 +150,40 @@ impl PartnerView {
         };
         view.runs_alone = view.has_service && reports.values().any(|report| is_alone(report.copy));
         view
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// n1 holds its copy lock, which n2 confirms, and is waiting to take away (DR-05, DR-07).
+    #[test]
+    fn a_node_sees_the_lock_and_the_report_of_its_partner() {
+        let [n1, n2] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let listed = |node, terms: Result<_, _>, token| ListedLock {
+            node,
+            terms: terms.unwrap(),
+            token,
+            hindrance: None,
+        };
+        let copy = DataCopy { state: CopyState::Current, ..DataCopy::unknown(n2) };
+        let report = Report { copy, confirms: Some(7), has_mark: true };
+        let locks = [
+            listed(n1, lock_terms("db", n1), Some(7)),
+            listed(n2, lock_terms("db", n1), None),
+            listed(n2, lock_terms("db", n2), Some(8)),
+            listed(n2, lock_terms("other", n2), Some(9)),
+            listed(n2, report.terms("db"), None),
+        ];
+
+        let expected = PartnerView {
+            token: Some(8),
+            confirms: Some(7),
+            wanted_token: Some(7),
+            has_mark: Some(true),
+            ..PartnerView::default()
+        };
+        assert_eq!(PartnerView::all(&locks, n1), [("db".to_owned(), expected)].into());
     }
 }

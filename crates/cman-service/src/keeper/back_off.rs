@@ -12,7 +12,8 @@
 
 use super::{Action, Peers};
 use cman_ipc::forecast::RetryPause;
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::{HolderState, Reason};
+use cman_types::Instant;
 use core::time::Duration;
 
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -27,7 +28,7 @@ const COUNTDOWN_STEP_SECONDS: u64 = 2;
 /// Why a holder gives its service up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
-    pub(super) problem: String,
+    pub(super) problem: Reason,
     pub(super) severity: Severity,
     /// Whether the service had come up since its last start.
     pub(super) had_run: bool,
@@ -59,7 +60,7 @@ pub(super) struct BackOff {
     /// Why the last start here has failed. Unlike `failed_try`, this remains when the service works
     /// on another node. It is still reported after the pause, so that the cluster does not count on
     /// this node as a standby.
-    pub(super) failed_start: Option<String>,
+    pub(super) failed_start: Option<Reason>,
     /// Whether the disk records that `failed_try` or `failed_start` is set, so that a reboot is not
     /// mistaken for a repair.
     is_failed_start_stored: bool,
@@ -74,13 +75,13 @@ struct Pause {
     ends_at: Instant,
     severity: Severity,
     /// The reason that this node reports for not competing for the lock.
-    obstacle: String,
+    obstacle: Reason,
 }
 
 impl BackOff {
     /// During a pause, the reason why this node is not a candidate.
-    pub(super) fn obstacle(&self) -> Option<&str> {
-        self.pause.as_ref().map(|pause| pause.obstacle.as_str())
+    pub(super) fn obstacle(&self) -> Option<&Reason> {
+        self.pause.as_ref().map(|pause| &pause.obstacle)
     }
 
     /// Whether the service has failed to come up here since it last worked on any node.
@@ -112,8 +113,9 @@ impl BackOff {
 
         // The readiness check may pass again before the pause is over. So the reason must not say
         // that the node is not ready, but only that the check has failed.
-        let obstacle = match HolderState::from_note(&problem) {
-            HolderState::NotReady(how) => format!("its ready command has failed: {how}"),
+        let obstacle = match problem {
+            Reason::NotReady(how) => format!("its ready command has failed: {how}").into(),
+            Reason::AwaitsReadiness => "its ready command has given no result".into(),
             _ => problem,
         };
         self.pause = Some(Pause { ends_at: now + length, severity, obstacle });
@@ -162,7 +164,7 @@ impl BackOff {
 
     /// Restores the failed start that an earlier keeper has stored on this machine.
     pub(super) fn restore_failed_start(&mut self) {
-        self.failed_start = Some("the reason is in the log from before cman's restart".to_owned());
+        self.failed_start = Some("the reason is in the log from before cman's restart".into());
         self.failed_try = Some(Severity::Unexplained);
         self.is_failed_start_stored = true;
     }

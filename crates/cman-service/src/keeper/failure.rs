@@ -15,7 +15,8 @@ use super::{
     request::RequestState,
     storage::{Condition, Disk},
 };
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::{HolderState, Reason};
+use cman_types::Instant;
 use core::time::Duration;
 
 /// How long another node must have been a candidate before an impaired service is given up for it.
@@ -29,7 +30,7 @@ const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Successor {
-    /// This is not known. The reports of the other nodes are polled only while a decision depends
+    /// This is not known. The reports of the other nodes are read only while a decision depends
     /// on them, and there has been no such *reading* yet.
     Unknown,
     /// The latest reading has shown no other candidate.
@@ -115,7 +116,7 @@ impl Service {
 
     /// Records a failure, so that the next call of [`Self::advance`] stops the service. The first
     /// failure is kept, because later ones are probably its consequences.
-    pub(super) fn fail(&mut self, problem: String, severity: Severity) {
+    pub(super) fn fail(&mut self, problem: Reason, severity: Severity) {
         // A service that is stopping anyway, or is left to the operator during a maintenance, has
         // no failure to react to.
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
@@ -168,7 +169,7 @@ impl Service {
         // A damaged file system has to be mounted anew. So the service counts as ended, and is
         // stopped even if no other node can take over.
         if let Condition::Damaged(problem) = self.storage.condition() {
-            self.fail(problem.clone(), Severity::Ended);
+            self.fail(problem.as_str().into(), Severity::Ended);
         }
 
         // If the service has survived an outage of the disks, that outage explains no later

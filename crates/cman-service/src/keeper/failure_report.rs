@@ -7,9 +7,10 @@
 //! - Which systemd unit's log may explain the failure.
 
 use super::{Action, Service, health::Health, phase::Phase, streak::Streak};
-use crate::failures::Interruption;
+use crate::details::Interruption;
 use cman_config::Step;
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::{HolderState, ServiceReport};
+use cman_types::Instant;
 use core::time::Duration;
 
 /// How long an interruption stays published. A short time is enough, because the daemons read it as
@@ -105,9 +106,9 @@ impl Service {
         // The countdown is shown only if the back-off is what keeps the service from this node.
         // If there is another reason too, the end of the back-off would change nothing.
         let mut pause = self.back_off.countdown(now);
-        if pause.is_some()
-            && (!may_publish || self.obstacle(now).as_deref() != self.back_off.obstacle())
-        {
+        let is_only_obstacle =
+            || self.refusal(now) == self.back_off.obstacle().cloned().map(ServiceReport::Obstacle);
+        if pause.is_some() && !(may_publish && is_only_obstacle()) {
             pause = None;
         }
         if pause != self.shown_pause {

@@ -14,8 +14,8 @@ use core::time::Duration;
 /// How long the keeper must see the same overdue reset. A single reading proves nothing: when a
 /// paused virtual machine resumes, its clock jumps before the guard has had a chance to run.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
-/// The slowest watchdog resets the machine within this time. It stands in for the deadline that
-/// guards of release 0.5.0 do not publish.
+/// The slowest watchdog resets the machine within this time. It stands in for the deadline if a
+/// dead guard has left none.
 const RESET_TIME_MAX: Duration = Duration::from_secs(60);
 /// A working guard renews the watchdog twice within this time, so a shorter gap means nothing.
 const RENEWAL_GAP_MAX: Duration = Duration::from_secs(1);

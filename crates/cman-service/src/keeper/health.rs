@@ -18,7 +18,8 @@
 use super::{Action, checks::Checks, streak::FAILURES_MAX};
 use crate::units::{Activity, Job, Observation, ServiceUnit, UnitState};
 use cman_config::ServiceCheck;
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::HolderState;
+use cman_types::Instant;
 use core::time::Duration;
 use std::collections::BTreeMap;
 

@@ -7,22 +7,18 @@
 //! lock, and all nodes can read all requests in the *lock table*. So a request also serves to
 //! *publish* the state of its node. A node is a *candidate* if its request can win the lock.
 
-use super::{Disk, DiskState, Plan};
+use super::{Disk, DiskState, Offer, Plan};
 use crate::{
     check_result::CheckResult,
+    details::{self, Interruption},
     drbd::{DrbdAction, DrbdInput},
-    failures::Interruption,
-    past_fencing,
     reports::{Report, Reports},
     units::Observation,
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
-use cman_types::{
-    NodeId,
-    holder_state::HolderState,
-    lock_message::{DepartureNotice, LockMessage},
-};
+use cman_reports::{Content, DepartureNotice, HolderState};
+use cman_types::NodeId;
 use std::collections::BTreeSet;
 
 /// An event that concerns one service.
@@ -159,17 +155,13 @@ pub struct Notices {
 }
 
 impl Notices {
-    /// Extracts the notices for the node `own` from the requests whose names begin with
-    /// [`crate::inquiry::PREFIX`].
+    /// Extracts the notices for the node `own` from a list of locks.
     pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
-        let ends_quorum = |request: &ListedLock| {
-            LockMessage::decode(&request.terms)
-                == Some(LockMessage::Departure(DepartureNotice::EndsQuorum))
-        };
-        let of_others = requests.iter().filter(|request| request.node != own);
+        let mut departures = DepartureNotice::all(requests);
+        let of_others = details::past_fencings(requests).filter(|(_, node)| *node != own);
         Self {
-            is_quorum_ending: requests.iter().any(ends_quorum),
-            past_fencings: of_others.filter_map(past_fencing::service_of).map(From::from).collect(),
+            is_quorum_ending: departures.any(|(_, notice)| notice == DepartureNotice::EndsQuorum),
+            past_fencings: of_others.map(|(service, _)| service).collect(),
         }
     }
 
@@ -182,28 +174,21 @@ impl Notices {
 /// What the caller has to do for one service.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// Requests the lock.
-    Request {
-        /// The place of this node in the order of preference.
-        rank: u32,
-        /// Why this node is not a candidate; `None` if it is one.
-        obstacle: Option<String>,
-    },
-    /// Makes a request with this note that keeps every node from getting the lock. The previous
-    /// request is released only afterwards, so that no node can win in between.
-    Occupy(String),
+    /// Requests the lock. If there is a request already, it is released afterwards, so that no node
+    /// can win in between when the new one occupies the lock.
+    Request(Offer),
     /// Publishes the state of the service, which this node holds.
     Describe(HolderState),
-    /// Replaces the [warnings](crate::warnings) about the service on this node.
+    /// Replaces the [warnings](crate::details) about the service on this node.
     Warn(Vec<String>),
-    /// Replaces the [published](crate::failures) time until this node tries the service again.
+    /// Replaces the published time until this node tries the service again.
     ShowPause(Option<RetryPause>),
     /// Publishes what has interrupted the service, before any [`Self::Describe`] shows the effect,
     /// or withdraws that.
     ShowInterruption(Option<Interruption>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
-    /// [Publishes](crate::past_fencing) that a failed stop of the service has got a node fenced, or
+    /// Publishes that a failed stop of the service has got a node fenced, or
     /// withdraws that.
     ShowFencing(bool),
     /// Stores on this machine, across reboots, whether a failed stop of the service has got it

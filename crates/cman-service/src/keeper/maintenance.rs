@@ -6,8 +6,9 @@
 //! When the maintenance is over, it starts the units that were left stopped (KP-25).
 
 use super::{Action, Service, health::Health, phase::Phase, storage::Condition};
-use crate::{planned_stop, times::WallDeadline};
-use cman_types::{Instant, holder_state::HolderState};
+use crate::times::WallDeadline;
+use cman_reports::{HolderState, PlannedStop};
+use cman_types::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Maintenance {
@@ -128,7 +129,7 @@ impl Service {
 
         if health.has_dead_daemon() {
             // systemd considers that unit active and would ignore a start, so it takes a restart.
-            self.begin_stop(now, planned_stop::MAINTENANCE_OVER.to_owned());
+            self.begin_stop(now, PlannedStop::MaintenanceOver.into());
         } else if health.needs_start() {
             *health = Health::new(now, self.work.unit.clone());
             self.log("starting its stopped units");
@@ -148,8 +149,8 @@ pub(super) fn shown_state(health: &Health, storage: &Condition, state: HolderSta
     }
     match state {
         // `Unattended` reports the problem as one that may be due to the maintenance.
-        HolderState::NotUp(problem) | HolderState::Unhealthy(problem) => {
-            HolderState::Unattended(problem)
+        HolderState::NotUp(_) | HolderState::Unhealthy(_) => {
+            HolderState::Unattended(state.reason())
         }
         state => state,
     }

@@ -111,20 +111,21 @@ pub use guard_watch::{GuardSigns, GuardWatch};
 pub use interface::{Action, Input, Notices, Peers, ProbeKind};
 pub use plan::{Plan, TimeLimits, Work};
 pub use reconciler::{KeeperConfig, Reconciler, longest_keeper_pause};
-pub use request::should_fail_back;
+pub use request::{Offer, should_fail_back};
 pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{
     check_result::{CheckResult, FailureKind},
+    details::Interruption,
     drbd::{Replica, ServiceStanding},
-    failures::Interruption,
-    planned_stop, times,
+    times,
     units::Observation,
 };
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
 use cman_ipc::forecast::RetryPause;
-use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
+use cman_reports::{HolderState, PlannedStop, Reason};
+use cman_types::{Instant, lock::STOP_TIME};
 use core::time::Duration;
 use failure::Successor;
 use failure_report::LogSource;
@@ -273,7 +274,7 @@ impl Service {
             kill_at: now + (STOP_TIME - KILL_MARGIN),
             ..Self::new(work)
         };
-        service.begin_stop(now, "it was left running when cman-services ended".to_owned());
+        service.begin_stop(now, "it was left running when cman-services ended".into());
         service
     }
 
@@ -316,8 +317,9 @@ impl Service {
             && matches!(self.request, RequestState::None | RequestState::Waiting { .. })
     }
 
-    /// Whether the caller has to supply [`Input::Peers`] several times a second. That takes
-    /// polling, so the service asks for it only while a decision depends on the other nodes.
+    /// Whether a decision depends on the other nodes. The caller then supplies [`Input::Peers`]
+    /// before each [`Self::advance`], even if nothing has changed, because it also matters how long
+    /// their reports have lasted.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
             // A failed stop has got a node fenced. That is forgotten when the service has been
@@ -390,7 +392,7 @@ impl Service {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
                 if self.is_active() {
-                    self.begin_stop(now, planned_stop::RESTARTED.to_owned());
+                    self.begin_stop(now, PlannedStop::Restarted.into());
                 }
             }
 
@@ -402,7 +404,7 @@ impl Service {
             }
             Input::InterfaceChanged => self.announce_again(now),
             Input::Observed(observation) => self.on_observation(now, observation),
-            Input::Failed(problem) => self.fail(problem, Severity::Ended),
+            Input::Failed(problem) => self.fail(problem.into(), Severity::Ended),
             Input::DiskProbed { directory, result } => {
                 self.storage.on_result(now, &directory, result);
             }
@@ -429,7 +431,7 @@ impl Service {
         self.update_maintenance(now);
         self.advance_storage(now);
         if !self.needs_peers() {
-            // The caller stops polling, so what is known about other nodes would go out of date.
+            // The caller stops telling, so what is known about other nodes would go out of date.
             self.successor = Successor::Unknown;
             self.is_failover_exhausted = false;
         }
@@ -646,7 +648,7 @@ impl Service {
         if let Phase::Active(health) = &mut self.phase
             && let Err(problem) = health.observe(now, &observation, &mut self.actions)
         {
-            self.fail(problem, Severity::Ended);
+            self.fail(problem.into(), Severity::Ended);
         }
 
         if let Phase::Active(health) = &self.phase {
@@ -665,7 +667,7 @@ impl Service {
     }
 
     /// The problem that the readiness check has found, if it keeps the service from this node.
-    fn readiness_obstacle(&self) -> Option<&str> {
+    fn readiness_obstacle(&self) -> Option<&Reason> {
         let is_obstacle = if !self.holds_lock() {
             // A standby that is not ready is a candidate only if no node is ready.
             !self.readiness.is_last_resort()

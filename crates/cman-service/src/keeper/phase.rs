@@ -14,7 +14,8 @@ use super::{
     stop::{OnFailure, Stop},
     storage::Condition,
 };
-use crate::{drbd::Replica, planned_stop, units::Observation};
+use crate::{drbd::Replica, units::Observation};
+use cman_reports::{PlannedStop, Reason};
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -88,9 +89,9 @@ impl Service {
     fn change_phase(&mut self, now: Instant) {
         if self.is_active()
             && let Some(reason) = self.reason_to_stop()
-            && !self.lets_start_finish(reason)
+            && !self.lets_start_finish(&reason)
         {
-            self.begin_stop(now, reason.to_owned());
+            self.begin_stop(now, reason);
         }
 
         // `Stopping` needs no case here, because only an observation of the units can end it.
@@ -107,29 +108,29 @@ impl Service {
     /// Whether a stop for this reason waits until a recent start has finished. When machines shut
     /// down one after the other, a service is handed to a node that has to stop it a moment later.
     /// Some programs hang if they are told to stop while they start (LK-17).
-    fn lets_start_finish(&self, reason: &str) -> bool {
-        [planned_stop::QUORUM_ENDS, planned_stop::KEEPER_ENDS].contains(&reason)
+    fn lets_start_finish(&self, reason: &Reason) -> bool {
+        matches!(reason, Reason::Planned(PlannedStop::QuorumEnds | PlannedStop::KeeperEnds))
             && self.failure.is_none()
             && matches!(&self.phase, Phase::Active(health) if health.has_recent_start)
     }
 
     /// Why the work must not run; `None` if it may.
-    pub(super) fn reason_to_stop(&self) -> Option<&str> {
+    pub(super) fn reason_to_stop(&self) -> Option<Reason> {
         match self.request {
             RequestState::Held { .. } => {}
-            RequestState::Revoked => return Some(planned_stop::HANDED_OVER),
+            RequestState::Revoked => return Some(PlannedStop::HandedOver.into()),
             RequestState::None | RequestState::Waiting { .. } | RequestState::Lost => {
-                return Some("this node does not hold its lock");
+                return Some("this node does not hold its lock".into());
             }
         }
 
         match &self.assignment {
-            Assignment::KeeperEnds => Some(planned_stop::KEEPER_ENDS),
-            Assignment::Unassigned => Some(planned_stop::RECONFIGURED),
-            Assignment::Planned(plan) if !plan.is_enabled => Some(planned_stop::DISABLED),
+            Assignment::KeeperEnds => Some(PlannedStop::KeeperEnds.into()),
+            Assignment::Unassigned => Some(PlannedStop::Reconfigured.into()),
+            Assignment::Planned(plan) if !plan.is_enabled => Some(PlannedStop::Disabled.into()),
             Assignment::Planned(plan) => {
-                let failure = self.failure.as_ref().map(|failure| failure.problem.as_str());
-                failure.or(plan.obstacle).or(self.readiness_obstacle())
+                let failure = self.failure.as_ref().map(|failure| &failure.problem);
+                failure.or(plan.obstacle.as_ref()).or(self.readiness_obstacle()).cloned()
             }
         }
     }
@@ -149,9 +150,7 @@ impl Service {
     }
 
     fn may_start(&self, now: Instant) -> bool {
-        self.reason_to_stop().is_none()
-            && !self.is_start_undecided()
-            && self.obstacle(now).is_none()
+        self.reason_to_stop().is_none() && !self.is_start_undecided() && self.refusal(now).is_none()
     }
 
     fn start(&mut self, now: Instant) {
@@ -182,7 +181,7 @@ impl Service {
         // daemon, because this node may have been removed from the cluster.
         if self.is_connected && self.assignment.plan().is_some() {
             self.log(format!("{unit} was started outside of cman, and is being stopped"));
-            let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::StayInCluster);
+            let stop = Stop::new(now, STRAY_REASON.into(), OnFailure::StayInCluster);
             self.phase = Phase::Stopping(stop);
         }
     }
@@ -192,7 +191,7 @@ impl Service {
     }
 
     /// Begins to stop work that was started under the lock.
-    pub(super) fn begin_stop(&mut self, now: Instant, reason: String) {
+    pub(super) fn begin_stop(&mut self, now: Instant, reason: Reason) {
         debug_assert!(!matches!(self.phase, Phase::Stopping(_)), "a stop would lose its progress");
         self.log(format!("stops: {reason}"));
         if let Phase::Active(health) = &mut self.phase {

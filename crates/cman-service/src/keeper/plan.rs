@@ -8,6 +8,7 @@ use cman_config::{
     Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step,
     service_settings::{STORAGE_TIMEOUT, Value},
 };
+use cman_reports::Reason;
 use cman_types::{NodeId, lock::LockKind};
 use core::time::Duration;
 
@@ -97,7 +98,7 @@ pub struct Plan {
     /// The place of this node in the order of preference. The lowest rank is the most preferred.
     pub rank: u32,
     /// Why the configuration keeps the service from this node.
-    pub obstacle: Option<&'static str>,
+    pub obstacle: Option<Reason>,
     /// The health check, which runs only where the service runs.
     pub check: Option<ServiceCheck>,
     /// Whether this node takes the service back from a less preferred one.
@@ -147,7 +148,7 @@ impl Plan {
         Some(Self {
             is_enabled: service.enabled,
             rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),
-            obstacle: service.obstacle(node, &parsed.fencing),
+            obstacle: service.obstacle(node, &parsed.fencing).map(Reason::from),
             check: service.check.clone(),
             // Only a node that the operator has listed for the service takes it back.
             failback: service.failback && service.nodes.contains(&own),

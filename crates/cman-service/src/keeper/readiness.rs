@@ -21,10 +21,10 @@ use super::{
 };
 use crate::{
     check_result::{CheckResult, FailureKind},
-    reports,
     times::FIRST_READY_RESULT_WAIT,
 };
 use cman_config::ReadyCheck;
+use cman_reports::Reason;
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -53,13 +53,13 @@ enum ReadyState {
     /// There is no usable result, because the check is new, or because the node has just been
     /// granted the lock and needs a fresh result.
     Pending,
-    /// The text is the reason that this node reports for not being a candidate.
-    NotReady(FailureKind, String),
+    /// With the reason that this node reports for not being a candidate.
+    NotReady(FailureKind, Reason),
 }
 
 impl ReadyState {
-    fn without_result() -> Self {
-        Self::NotReady(FailureKind::Unexplained, reports::not_ready_note(reports::NO_RESULT_YET))
+    const fn without_result() -> Self {
+        Self::NotReady(FailureKind::Unexplained, Reason::AwaitsReadiness)
     }
 }
 
@@ -136,9 +136,7 @@ impl Readiness {
         self.state = match result {
             Ok(()) => ReadyState::Ready,
             Err(_) if self.state == ReadyState::Ready => ReadyState::FailedOnce,
-            Err(failure) => {
-                ReadyState::NotReady(failure.kind, reports::not_ready_note(&failure.text))
-            }
+            Err(failure) => ReadyState::NotReady(failure.kind, Reason::NotReady(failure.text)),
         };
         self.next_run_at = match self.state {
             ReadyState::FailedOnce => now + REPEAT_AFTER,
@@ -148,7 +146,7 @@ impl Readiness {
         // The node has become ready or unready. Any vacancy has to be observed anew.
         if had_problem != self.problem().is_some() {
             self.is_service_vacant = false;
-            let state = self.problem().unwrap_or("ready");
+            let state = self.problem().map_or_else(|| "ready".to_owned(), Reason::to_string);
             actions.push(Action::Log(format!("this node is {state}")));
         }
     }
@@ -174,9 +172,9 @@ impl Readiness {
     }
 
     /// Why the node is not ready.
-    pub(super) fn problem(&self) -> Option<&str> {
+    pub(super) const fn problem(&self) -> Option<&Reason> {
         match &self.state {
-            ReadyState::NotReady(_, note) => Some(note),
+            ReadyState::NotReady(_, reason) => Some(reason),
             _ => None,
         }
     }

@@ -11,8 +11,8 @@
 //! all of those locks except the ones that it names (KP-09).
 
 use super::{GuardWatch, Input, Plan, Service, Work};
-use crate::planned_stop;
 use cman_config::{Parsed, Step};
+use cman_reports::{PlannedStop, Reason};
 use cman_types::{
     Instant, NodeId,
     lock::{LockKind, LockName, STOP_TIME},
@@ -161,11 +161,11 @@ impl Reconciler {
 
     /// Adds to a configured plan the reason, if any, why this machine must not run the service now.
     fn local_plan(&self, work: &Work, plan: &Plan) -> Plan {
-        let mut obstacle = plan.obstacle.or(self.reset_cause);
+        let mut obstacle = plan.obstacle.clone().or(self.reset_cause.map(Reason::from));
         // Units are stopped before quorum ends, while there is time for an orderly stop. An address
         // can be removed at once, so a service without units runs until the end.
         if obstacle.is_none() && self.is_quorum_ending && work.unit.is_some() {
-            obstacle = Some(planned_stop::QUORUM_ENDS);
+            obstacle = Some(PlannedStop::QuorumEnds.into());
         }
         Plan { obstacle, ..plan.clone() }
     }

@@ -19,7 +19,8 @@ use super::{
     storage::Condition,
 };
 use crate::check_result::FailureKind;
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::{HolderState, Reason};
+use cman_types::Instant;
 use core::time::Duration;
 
 /// A check that may have failed for a cause that all nodes shared gets this many further intervals
@@ -42,6 +43,15 @@ struct Symptom {
     kind: SymptomKind,
     /// The state that this node reports because of the symptom.
     state: HolderState,
+}
+
+impl Symptom {
+    fn problem(&self) -> Reason {
+        match &self.state {
+            HolderState::Unhealthy(problem) => problem.clone(),
+            other => other.reason().into(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,7 +92,7 @@ impl Service {
         let tolerance = self.assignment.tolerance();
         let mut symptoms = Vec::new();
         let mut add = |kind, state| symptoms.push(Symptom { kind, state });
-        let unhealthy = |problem: &str| HolderState::Unhealthy(problem.to_owned());
+        let unhealthy = |problem: &str| HolderState::Unhealthy(problem.into());
 
         if let Condition::Unreadable(problem) | Condition::Damaged(problem) =
             self.storage.condition()
@@ -109,7 +119,8 @@ impl Service {
         if let Some(problem) = self.readiness.problem()
             && let Some(failure) = self.readiness.lasting_failure(tolerance)
         {
-            add(SymptomKind::Failing(Command::ReadinessCheck, failure), unhealthy(problem));
+            let state = HolderState::Unhealthy(problem.clone());
+            add(SymptomKind::Failing(Command::ReadinessCheck, failure), state);
         }
         if let Some(problem) = health.overdue_start(now) {
             add(SymptomKind::OverdueStart, HolderState::NotUp(problem));
@@ -242,7 +253,7 @@ impl Service {
             Some(self.cause_of(symptom.kind)) == cause && self.is_move_due(symptom.kind)
         });
         match symptoms.iter().find(|symptom| self.may_move_help(symptom.kind, peers)) {
-            Some(symptom) => self.fail(symptom.state.reason(), severity),
+            Some(symptom) => self.fail(symptom.problem(), severity),
             None => self.is_failover_exhausted = !symptoms.is_empty(),
         }
     }

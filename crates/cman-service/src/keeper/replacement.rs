@@ -45,7 +45,7 @@ impl Service {
             self.request = RequestState::Lost;
         }
         if self.is_active() {
-            self.begin_stop(now, REASON.to_owned());
+            self.begin_stop(now, REASON.into());
         }
 
         let consequence = match replacement {

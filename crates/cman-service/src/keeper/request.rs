@@ -1,12 +1,12 @@
 //! This node's request for the cluster-wide lock of a service (KP-01).
 //!
-//! Each request has a *rank* and a *note*, which all nodes can read. A waiting request is a
-//! *candidate* if it can win the lock, and the candidate with the lowest rank wins. A node that
-//! cannot run the service has a request too, whose note tells the cluster the *obstacle*. Such a
-//! request can also *occupy* the lock, which keeps all other nodes from winning it.
+//! Each request carries a [`ServiceReport`], which all nodes can read. A waiting request is a
+//! *candidate* if it can win the lock. A node that cannot run the service has a request too, which
+//! tells the cluster the *obstacle*. Such a request can also *occupy* the lock, which keeps all
+//! other nodes from winning it.
 //!
-//! When a waiting request is out of date, the *keeper*, the program that runs the services of this
-//! node, releases it and makes a new one. The note of the holder says how the service is doing.
+//! When a waiting request is out of date, the keeper releases it and makes a new one. The holder
+//! instead amends its request, to say how the service is doing.
 
 use super::{
     Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, shortage,
@@ -14,12 +14,12 @@ use super::{
 };
 use crate::{
     drbd::Replica,
-    reports::{self, Holder, LAST_RESORT_RANK, Reports, TRIED_RANK, UNPROVEN_RANK},
+    reports::{Holder, Reports},
 };
 use cman_config::{Config, ServiceConfig, Step};
+use cman_reports::{Candidacy, HolderState, Reason, ServiceReport};
 use cman_types::{
     Instant, NodeId,
-    holder_state::HolderState,
     lock::{LockName, LockTerms},
 };
 use core::time::Duration;
@@ -28,8 +28,7 @@ use core::time::Duration;
 /// keeps coming and going does not interrupt the service each time (KP-08).
 const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
-/// Each warning is published as a lock request of its own. The number of requests is limited, so
-/// the warnings of all services must leave room for their locks.
+/// Each warning becomes an alarm. More than this about one service would bury the other alarms.
 const WARNINGS_MAX: usize = 2;
 
 /// The state of the request on the current connection to the daemon.
@@ -50,17 +49,20 @@ pub(super) enum RequestState {
 }
 
 /// What a waiting request tells the other nodes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Offer {
-    /// The candidate with the lowest rank wins.
-    rank: u32,
-    /// Why this node is not a candidate; `None` if it is one.
-    obstacle: Option<String>,
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Offer {
+    /// The place of this node in the order of preference, counted from 0.
+    pub preference: u32,
+    pub report: ServiceReport,
 }
 
 impl Offer {
     pub(super) const fn is_candidate(&self) -> bool {
-        self.obstacle.is_none()
+        matches!(self.report, ServiceReport::Candidate(_))
+    }
+
+    const fn is_occupying(&self) -> bool {
+        matches!(self.report, ServiceReport::Occupied(_) | ServiceReport::ForeignUse(_))
     }
 }
 
@@ -70,20 +72,13 @@ enum RequestChange {
     Keep,
     Release,
     /// Replace it by a request that keeps every node from getting the lock.
-    Occupy {
-        rank: u32,
-        note: String,
-    },
+    Occupy(Offer),
 }
 
 impl Service {
     /// The terms that the caller sends to the daemon for an [`Action::Request`].
-    pub fn request_terms(&self, lock: LockName, rank: u32, obstacle: Option<String>) -> LockTerms {
-        let kind = self.work.kind();
-        match obstacle {
-            Some(obstacle) => reports::obstacle_terms(lock, kind, rank, obstacle),
-            None => reports::candidate_terms(lock, kind, rank, &self.candidate_state()),
-        }
+    pub fn request_terms(&self, lock: LockName, offer: &Offer) -> LockTerms {
+        offer.report.to_request(lock, self.work.kind(), offer.preference)
     }
 
     /// Releases or replaces a request that is out of date. Then it makes a new request, attempts a
@@ -95,9 +90,8 @@ impl Service {
                 self.actions.push(Action::Release);
                 self.request = RequestState::None;
             }
-            RequestChange::Occupy { rank, note } => {
-                self.actions.push(Action::Occupy(note.clone()));
-                let offer = Offer { rank, obstacle: Some(note) };
+            RequestChange::Occupy(offer) => {
+                self.actions.push(Action::Request(offer.clone()));
                 self.request = RequestState::Waiting { offer, failback_at: Instant::FAR };
             }
         }
@@ -122,12 +116,12 @@ impl Service {
     }
 
     fn request_change(&self, now: Instant) -> RequestChange {
-        if let Some(note) = self.left_over_note(now) {
+        if let Some(report) = self.left_over_report(now) {
             return match &self.request {
-                RequestState::Waiting { offer, .. } if offer.obstacle.as_ref() == Some(&note) => {
+                RequestState::Waiting { offer, .. } if offer.report == report => {
                     RequestChange::Keep
                 }
-                _ => RequestChange::Occupy { rank: 0, note },
+                _ => RequestChange::Occupy(Offer { preference: 0, report }),
             };
         }
 
@@ -140,9 +134,9 @@ impl Service {
         let must_occupy = self.is_stopping_stray() || self.foreign_use().is_some();
         if must_occupy
             && self.may_request()
-            && let Some(Offer { rank, obstacle: Some(note) }) = self.current_offer(now)
+            && let Some(offer) = self.current_offer(now).filter(Offer::is_occupying)
         {
-            return RequestChange::Occupy { rank, note };
+            return RequestChange::Occupy(offer);
         }
         match self.request {
             RequestState::None => RequestChange::Keep,
@@ -150,14 +144,15 @@ impl Service {
         }
     }
 
-    /// The note that reports a delayed or failed stop of left-over units; `None` if there is no
+    /// The report of a delayed or failed stop of left-over units; `None` if there is no
     /// such stop. Units are *left over* if they were started under an earlier connection to the
-    /// daemon. The daemon keeps their lock with a note that the keeper cannot change, so a second
+    /// daemon. The daemon keeps their lock with a report that the keeper cannot change, so a second
     /// request has to show the state (KP-09).
-    fn left_over_note(&self, now: Instant) -> Option<String> {
+    fn left_over_report(&self, now: Instant) -> Option<ServiceReport> {
         let Phase::Stopping(stop) = &self.phase else { return None };
         let state = stop.state(now);
-        (self.is_connected && self.is_left_over() && state.is_down()).then(|| state.to_string())
+        let is_overdue = self.is_connected && self.is_left_over() && state.is_down();
+        is_overdue.then_some(ServiceReport::Occupied(state))
     }
 
     /// Whether there is a request that must neither be released nor replaced.
@@ -167,13 +162,7 @@ impl Service {
             // The node must not compete for the lock while units that it has started may still be
             // running, which is what `is_responsible` means.
             RequestState::Waiting { .. } if self.is_responsible() => false,
-            RequestState::Waiting { offer, .. } => {
-                // The note of a candidate is not part of its offer, so it is compared separately.
-                // `reported` is the note that was sent.
-                let is_note_current =
-                    offer.obstacle.is_some() || self.reported == self.candidate_state();
-                is_note_current && self.current_offer(now).as_ref() == Some(offer)
-            }
+            RequestState::Waiting { offer, .. } => self.current_offer(now).as_ref() == Some(offer),
             RequestState::Held { .. } | RequestState::Revoked | RequestState::Lost => {
                 match self.phase {
                     // A release lets the next node start at once, so it has to wait until the work
@@ -202,51 +191,50 @@ impl Service {
     }
 
     fn send_request(&mut self, now: Instant, offer: Offer) {
-        self.reported = self.candidate_state();
-        self.actions.push(Action::Request { rank: offer.rank, obstacle: offer.obstacle.clone() });
+        self.reported = self.candidacy().first_state();
+        self.actions.push(Action::Request(offer.clone()));
         self.request = RequestState::Waiting { offer, failback_at: now + FAILBACK_AFTER };
     }
 
     /// What a request made now would contain; `None` if this node should have no request.
     fn current_offer(&self, now: Instant) -> Option<Offer> {
-        let mut rank = self.assignment.enabled_plan()?.rank;
-        let obstacle = self.obstacle(now);
-
-        // After a failure the node ranks behind the others, and after a failed start even further.
-        if obstacle.is_none() && self.back_off.has_been_tried() {
-            rank = rank.saturating_add(UNPROVEN_RANK + TRIED_RANK);
-        } else if obstacle.is_none() && self.back_off.is_repair_unproven {
-            rank = rank.saturating_add(UNPROVEN_RANK);
-        }
-        // A node whose readiness check fails is a candidate only as a last resort, behind all
-        // others.
-        if self.readiness.is_last_resort() {
-            rank = rank.saturating_add(LAST_RESORT_RANK);
-        }
-        Some(Offer { rank, obstacle })
+        let preference = self.assignment.enabled_plan()?.rank;
+        let report =
+            self.refusal(now).unwrap_or_else(|| ServiceReport::Candidate(self.candidacy()));
+        Some(Offer { preference, report })
     }
 
-    /// Why this node is not a candidate. Of several reasons, the most fundamental one is returned.
-    pub(super) fn obstacle(&self, now: Instant) -> Option<String> {
+    fn candidacy(&self) -> Candidacy {
+        let has_tried = self.back_off.has_been_tried();
+        Candidacy {
+            failed_start: self.back_off.failed_start.clone(),
+            is_unproven: has_tried || self.back_off.is_repair_unproven,
+            has_tried,
+            is_last_resort: self.readiness.is_last_resort(),
+        }
+    }
+
+    /// What this node reports if it is not a candidate. Of several reasons, the most fundamental
+    /// one is given.
+    pub(super) fn refusal(&self, now: Instant) -> Option<ServiceReport> {
         if let Phase::Stopping(stop) = &self.phase {
-            return Some(stop.state(now).to_string());
+            return Some(ServiceReport::Occupied(stop.state(now)));
         }
         if let Some(how) = self.foreign_use() {
-            return Some(reports::foreign_use_note(how));
+            return Some(ServiceReport::ForeignUse(how.to_owned()));
         }
 
-        let copy_problem = self.replica.as_ref().and_then(Replica::obstacle);
         let obstacles = [
-            self.assignment.plan().and_then(|plan| plan.obstacle),
-            self.units.last().and_then(|observation| observation.obstacle.as_deref()),
-            copy_problem.as_deref(),
-            self.storage.read_problem(),
-            self.network_problem.as_ref().map(|problem| problem.text.as_str()),
-            self.has_shortage(now).then_some(shortage::PROBLEM),
-            self.readiness_obstacle(),
-            self.back_off.obstacle(),
+            self.assignment.plan().and_then(|plan| plan.obstacle.clone()),
+            self.units.last().and_then(|observation| observation.obstacle.clone()),
+            self.replica.as_ref().and_then(Replica::obstacle).map(Reason::from),
+            self.storage.read_problem().map(Reason::from),
+            self.network_problem.as_ref().map(|problem| problem.text.as_str().into()),
+            self.has_shortage(now).then(|| shortage::PROBLEM.into()),
+            self.readiness_obstacle().cloned(),
+            self.back_off.obstacle().cloned(),
         ];
-        obstacles.into_iter().flatten().next().map(str::to_owned)
+        obstacles.into_iter().flatten().next().map(ServiceReport::Obstacle)
     }
 
     /// How something outside of the service uses one of its disks on this node, if anything does.
@@ -262,15 +250,6 @@ impl Service {
     pub(super) fn postpone_failback(&mut self, now: Instant) {
         if let RequestState::Waiting { failback_at, .. } = &mut self.request {
             *failback_at = now + FAILBACK_AFTER;
-        }
-    }
-
-    /// The state in the note of a candidate. Other nodes still see this note just after a grant, so
-    /// it must not say that the service is running.
-    fn candidate_state(&self) -> HolderState {
-        match &self.back_off.failed_start {
-            Some(problem) => HolderState::StartFailed(problem.clone()),
-            None => HolderState::Starting,
         }
     }
 

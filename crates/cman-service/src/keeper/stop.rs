@@ -53,7 +53,8 @@
 
 use super::{Action, known_units::KnownUnits, urgency::Urgency};
 use crate::units::{Activity, Job, Observation};
-use cman_types::{Instant, holder_state::HolderState};
+use cman_reports::{HolderState, Reason};
+use cman_types::Instant;
 use core::time::Duration;
 
 /// The pause after the first failed attempt. It doubles with each further one, up to the maximum.
@@ -81,7 +82,7 @@ const KILL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Stop {
     /// Why the service is being stopped, for operators.
-    reason: String,
+    reason: Reason,
     /// What the stop is waiting for, for operators.
     obstacle: String,
     pub(super) began_at: Instant,
@@ -151,7 +152,7 @@ struct OrphanedGroup {
 }
 
 impl Stop {
-    pub(super) fn new(now: Instant, reason: String, on_failure: OnFailure) -> Self {
+    pub(super) fn new(now: Instant, reason: Reason, on_failure: OnFailure) -> Self {
         Self {
             reason,
             // This stands until the first observation shows something more specific.

@@ -22,6 +22,7 @@ use super::{Action::*, *};
 use crate::check_result::CheckFailure;
 use crate::units::{Activity, Job, ServiceUnit, UnitState};
 use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
+use cman_reports::{Candidacy, ServiceReport};
 
 const CHECK_INTERVAL_MS: u64 = 2000;
 
@@ -106,24 +107,39 @@ fn standby_is(standby: Standby) -> Input {
     Input::Peers(peers(standby))
 }
 
+/// The request of the most preferred node, with this report.
+fn request_with(report: ServiceReport) -> Action {
+    Request(Offer { preference: 0, report })
+}
+
 /// The request of a node that can win the lock.
 fn candidate() -> Action {
-    Request { rank: 0, obstacle: None }
+    request_with(ServiceReport::Candidate(Candidacy::default()))
 }
 
 /// The request of a node that ranks behind the others, because the service has failed there.
 fn unproven_candidate() -> Action {
-    Request { rank: crate::reports::UNPROVEN_RANK, obstacle: None }
+    request_with(ServiceReport::Candidate(Candidacy { is_unproven: true, ..Candidacy::default() }))
 }
 
 /// The request of a node that ranks last, because the service has not come up there.
-fn tried_candidate() -> Action {
-    Request { rank: crate::reports::UNPROVEN_RANK + crate::reports::TRIED_RANK, obstacle: None }
+fn tried_candidate(failed_start: Option<&str>) -> Action {
+    request_with(ServiceReport::Candidate(Candidacy {
+        failed_start: failed_start.map(Reason::from),
+        is_unproven: true,
+        has_tried: true,
+        is_last_resort: false,
+    }))
 }
 
 /// The request of a node that cannot win the lock, for this reason.
-fn no_candidate(reason: &str) -> Action {
-    Request { rank: 0, obstacle: Some(reason.to_owned()) }
+fn no_candidate(reason: impl Into<Reason>) -> Action {
+    request_with(ServiceReport::Obstacle(reason.into()))
+}
+
+/// The request of a node that keeps all nodes from getting the lock until this stop is complete.
+fn occupying(stop: HolderState) -> Action {
+    request_with(ServiceReport::Occupied(stop))
 }
 
 fn inactive() -> UnitState {
@@ -444,7 +460,7 @@ fn a_holder_starts_nothing_before_it_knows_that_its_unit_exists() {
     assert_eq!(bench.wait_ms(60_000), []);
 
     // The unit does not exist, so the node gives the lock up until it does.
-    let missing = Observation { obstacle: Some("missing".to_owned()), ..observation(inactive()) };
+    let missing = Observation { obstacle: Some("missing".into()), ..observation(inactive()) };
     assert_eq!(bench.send(Input::Observed(missing)), [Release, no_candidate("missing")]);
     assert_eq!(bench.unit_is(inactive()), [Release, candidate()]);
 }
@@ -460,7 +476,8 @@ fn a_newly_enabled_service_gives_better_nodes_a_head_start() {
     );
 
     assert_eq!(bench.send(Input::Planned(Some(Plan { rank: 2, ..default_plan() }))), []);
-    let request = Request { rank: 2, obstacle: None };
+    let request =
+        Request(Offer { preference: 2, report: ServiceReport::Candidate(Candidacy::default()) });
     assert_eq!(bench.times_of(&request, 3000), [2000]);
 }
 
@@ -504,7 +521,7 @@ fn a_new_plan_stops_a_holder_only_if_it_excludes_the_node() {
         []
     );
 
-    let drained = Plan { obstacle: Some("drained"), ..default_plan() };
+    let drained = Plan { obstacle: Some("drained".into()), ..default_plan() };
     assert_eq!(bench.send(Input::Planned(Some(drained))), [stop_unit()]);
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, no_candidate("drained")]);
 }

@@ -2,12 +2,13 @@
 //!
 //! Each node reports through its request. The *holder* has a fencing token, which is greater for
 //! each later grant. A *candidate* waits for the lock because of some `Hindrance`, and any other
-//! node gives its obstacle in the request's note. Unless a test says otherwise, n1 and n2 are
+//! node gives its obstacle in its request. Unless a test says otherwise, n1 and n2 are
 //! members, and n3 is absent.
 
 use super::*;
 use crate::keeper::{Peers, should_fail_back};
-use cman_types::lock::{LockName, LockTerms};
+use cman_reports::{Candidacy, Reason, ServiceReport};
+use cman_types::lock::{LockKind, LockName};
 
 fn config() -> Config {
     let text = r#"<cluster name="a" config_version="1"><clusternodes>
@@ -21,24 +22,23 @@ fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-/// The request of a node that cannot run the service for this reason.
-fn obstacle(id: u32, note: &str) -> ListedLock {
-    let terms = LockTerms::new(LockName::of_service("web").unwrap());
-    let terms = LockTerms { is_candidate: false, note: note.to_owned(), ..terms };
+fn request(id: u32, report: &ServiceReport) -> ListedLock {
+    let terms = report.to_request(LockName::of_service("web").unwrap(), LockKind::Address, 0);
     ListedLock { node: node(id), terms, token: None, hindrance: None }
 }
 
-/// The request of a holder. The note is its state, and is empty while the service is running.
-fn holding(id: u32, token: u64, note: &str) -> ListedLock {
-    let mut request = obstacle(id, note);
-    request.terms.is_candidate = true;
-    ListedLock { token: Some(token), ..request }
+/// The request of a node that cannot run the service for this reason.
+fn obstacle(id: u32, reason: impl Into<Reason>) -> ListedLock {
+    request(id, &ServiceReport::Obstacle(reason.into()))
+}
+
+fn holding(id: u32, token: u64, state: HolderState) -> ListedLock {
+    ListedLock { token: Some(token), ..request(id, &ServiceReport::Holder(state)) }
 }
 
 fn candidate(id: u32, hindrance: Hindrance) -> ListedLock {
-    let mut request = obstacle(id, "starting");
-    request.terms.is_candidate = true;
-    ListedLock { hindrance: Some(hindrance), ..request }
+    let report = ServiceReport::Candidate(Candidacy::default());
+    ListedLock { hindrance: Some(hindrance), ..request(id, &report) }
 }
 
 /// The fencing token of a holder, where its value does not matter.
@@ -99,8 +99,8 @@ fn a_service_that_runs_nowhere_has_a_reason() {
     assert_eq!(shown(&[obstacle(1, "the check failed")]).2, reason);
 
     // A unit runs on n1 without the lock, so n1 keeps all nodes from getting it.
-    let mut stray = obstacle(1, "its unit ran here without the lock");
-    stray.terms.is_occupied = true;
+    let stop = HolderState::Stopping("its unit ran here without the lock".into());
+    let stray = request(1, &ServiceReport::Occupied(stop));
     assert_eq!(shown(&[stray]), ("waiting", None, "its unit is still stopping on n1".into()));
 
     assert_eq!(shown_without_quorum(&[]).0, "unknown");
@@ -173,7 +173,7 @@ fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
 #[test]
 fn a_service_is_not_running_on_a_member_that_is_being_removed() {
     let standby = candidate(1, Hindrance::Held(node(3)));
-    let locks = [holding(3, TOKEN, ""), standby];
+    let locks = [holding(3, TOKEN, HolderState::Running), standby];
     let (status, outlook) = during_failover(&locks, Some(3), None);
     assert_eq!((status.state, status.node, outlook), (ServiceState::Waiting, None, Outlook::Ends));
     // Without the standby, no node is going to take over.
@@ -201,7 +201,7 @@ fn a_node_that_is_starting_or_shutting_down_is_not_reported_as_broken() {
 /// The service has a holder, but does not serve its clients (KP-01).
 #[test]
 fn a_service_whose_start_or_stop_hangs_is_down() {
-    let of = |state: HolderState| shown(&[holding(1, TOKEN, &state.to_string())]);
+    let of = |state: HolderState| shown(&[holding(1, TOKEN, state)]);
     assert_eq!(
         of(HolderState::Stuck("busy".into())),
         ("down", Some(1), "cannot stop: busy".into())
@@ -212,7 +212,7 @@ fn a_service_whose_start_or_stop_hangs_is_down() {
 /// During a maintenance, the operator's work may explain the failure (KP-01).
 #[test]
 fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
-    let not_ready = HolderState::NotReady("status 1".into()).to_string();
+    let not_ready = Reason::NotReady("status 1".into());
     // Each case has what the holder reports, the state that users see, and the number of alarms.
     // `Unattended` is a problem during a maintenance. A holder that is merely not ready is running.
     for (holder, state, alarms) in [
@@ -221,17 +221,17 @@ fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
         (HolderState::Unhealthy(not_ready), "running", 0),
         (HolderState::NotUp("slow".into()), "down", 0),
     ] {
-        let locks = [holding(1, TOKEN, &holder.to_string())];
+        let locks = [holding(1, TOKEN, holder.clone())];
         assert_eq!(unhealthy_alarms(&config(), &locks).len(), alarms, "{holder}");
         assert_eq!(shown(&locks), (state, Some(1), holder.reason()));
     }
 }
 
 #[test]
-fn the_newest_holder_counts() {
-    let old = holding(1, 4, "stopping: quorum was lost");
-    let new = holding(2, 5, "");
-    assert_eq!(shown(&[old.clone(), new]), ("running", Some(2), String::new()));
+fn a_former_holder_is_shown_only_while_there_is_no_other() {
+    let old = holding(1, 4, HolderState::Stopping("quorum was lost".into()));
+    let new = holding(2, 5, HolderState::Running);
+    assert_eq!(shown(&[new, old.clone()]), ("running", Some(2), String::new()));
     assert_eq!(shown_without_quorum(&[old]), ("stopping", Some(1), "quorum was lost".into()));
 }
 
@@ -265,27 +265,14 @@ fn holders_by_reader(locks: &[ListedLock]) -> [(&'static str, Option<NodeId>); 6
 }
 
 /// After a split has healed, the lock table can list two holders for a moment. All parts of cman
-/// must agree on the one that remains (LK-11).
+/// must agree on the one that remains, which the table lists first (LK-11).
 #[test]
-fn all_readers_name_the_same_one_of_two_holders() {
-    let running = |id, token| holding(id, token, "");
-    let mut lost = running(2, 6);
-    lost.terms.is_candidate = false;
-    for (winner, loser) in [
-        // The arguments are the node and its token. The later grant wins.
-        (running(2, 6), running(1, 5)),
-        // With equal tokens, the lower node id wins.
-        (running(1, 5), running(2, 5)),
-        // A holder that is stopping, cannot stop, or has lost the lock loses despite its token.
-        (running(1, 5), holding(2, 6, "stopping: drained")),
-        (running(2, 5), holding(1, 6, "cannot stop: busy")),
-        (running(1, 5), lost),
-    ] {
-        let expected = Some(winner.node);
-        for locks in [[winner.clone(), loser.clone()], [loser, winner]] {
-            for (reader, holder) in holders_by_reader(&locks) {
-                assert_eq!(holder, expected, "{reader}, given {locks:?}");
-            }
+fn all_readers_name_the_first_of_two_holders() {
+    let running = |id, token| holding(id, token, HolderState::Running);
+    // The table can know of a reason why the later grant loses, such as a move.
+    for locks in [[running(2, 6), running(1, 5)], [running(1, 5), running(2, 6)]] {
+        for (reader, holder) in holders_by_reader(&locks) {
+            assert_eq!(holder, Some(locks[0].node), "{reader}, given {locks:?}");
         }
     }
 }
@@ -310,24 +297,22 @@ fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
         request.terms.name = LockName::of_service(service).unwrap();
         request
     };
-    // This is the note of release 0.5.0.
-    let note = "web.service requires db.service, and the service db is not running here";
-    let missing =
-        reports::MissingService { need: "web.service requires db.service", service: "db" };
-    assert_eq!(missing.to_string(), note);
+    let need = "web.service requires db.service".to_owned();
+    let missing = Reason::MissingService { need, service: "db".to_owned() };
 
     // n1 runs `web`, and n2 lacks `db`. The cases differ in what n2 reports about `db`.
-    let with = |db| dependable(&[holding(1, 5, ""), obstacle(2, note), db]);
+    let with =
+        |db| dependable(&[holding(1, 5, HolderState::Running), obstacle(2, missing.clone()), db]);
 
     assert_eq!(with(of("db", candidate(2, Hindrance::Held(node(1))))), [1, 2]);
     assert_eq!(with(of("db", obstacle(2, "no carrier"))), [1]);
-    assert_eq!(with(of("db", obstacle(2, note))), [1], "a circle ends");
+    assert_eq!(with(of("db", obstacle(2, missing.clone()))), [1], "a circle ends");
 }
 
 /// n1 fails its readiness check, and runs the service only because n2 fails that check too (KP-22).
 #[test]
 fn no_node_is_counted_on_while_none_is_ready() {
-    let not_ready = HolderState::NotReady("status 1".to_owned()).to_string();
-    let holder = holding(1, 5, &HolderState::Unhealthy(not_ready.clone()).to_string());
-    assert_eq!(dependable(&[holder, obstacle(2, &not_ready)]), [0_u32; 0]);
+    let not_ready = Reason::NotReady("status 1".to_owned());
+    let holder = holding(1, 5, HolderState::Unhealthy(not_ready.clone()));
+    assert_eq!(dependable(&[holder, obstacle(2, not_ready)]), [0_u32; 0]);
 }

@@ -6,7 +6,6 @@
 
 use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step, agent_parameters};
 use cman_types::secret::HIDDEN;
-use core::ops::Not;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The steps of a service whose units cman generates.
@@ -96,7 +95,6 @@ pub struct Trial {
     pub has_addresses_first: bool,
     /// Whether its DRBD resource or one of its nodes is new to the service. cman then cannot tell
     /// which of the two copies of the data is current, unless they are connected (DR-02).
-    #[serde(default, skip_serializing_if = "Not::not")]
     pub has_new_copy: bool,
 }
 
@@ -139,7 +137,7 @@ fn without_secrets(mut step: Step) -> Step {
 }
 
 /// `cman-config` does not implement serde's traits, so the types below mirror its `Step`, `Mount`
-/// and `Agent`. Other releases read this JSON, so it must not change.
+/// and `Agent`. The keeper stores them as JSON, which later releases must be able to read.
 #[derive(Serialize, Deserialize)]
 struct Encoded(#[serde(with = "StepForm")] Step);
 

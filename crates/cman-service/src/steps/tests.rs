@@ -7,11 +7,12 @@
 
 use super::*;
 use crate::{
-    inquiry::{self, Question},
+    inquiry::Question,
     units::{Activity, Job, Observation, ServiceUnit, UnitState},
 };
 use cman_config::{Agent, Step};
-use cman_types::{Instant, lock::NOTE_BYTES_MAX};
+use cman_reports::Content;
+use cman_types::{Instant, lock::LockName};
 use core::time::Duration;
 
 /// The indices of the two steps of a [`Node`].
@@ -229,7 +230,7 @@ fn parameters_and_time_limits_come_from_the_metadata() {
 /// A trial is sent in the notes of lock requests, whose length is limited. The long value of the
 /// parameter `b` needs several notes (KP-36).
 #[test]
-fn a_trial_travels_in_pieces_without_its_secrets() {
+fn a_trial_travels_whole_without_its_secrets() {
     let text = format!(
         r#"<cluster name="a" config_version="1">
         <clusternodes><clusternode name="n1" nodeid="1"><fence><method name="m">
@@ -244,14 +245,10 @@ fn a_trial_travels_in_pieces_without_its_secrets() {
     let config = cman_config::parse("", text.as_bytes()).unwrap().config;
 
     let question = Question::Steps(Trial::of(&config.services[0], &config).unwrap());
-    let requests = question.to_requests(&inquiry::name("1").unwrap());
-    assert!(requests.iter().all(|request| request.note.len() <= NOTE_BYTES_MAX));
     assert!(!format!("{question:?}").contains("hush"));
 
-    // The pieces may arrive in any order, but none may be missing.
-    let requests = Vec::from_iter(requests.iter().rev());
-    assert_eq!(Question::from_requests(&requests[1..]), None);
-    assert_eq!(Question::from_requests(&requests), Some(question));
+    let request = question.to_message(LockName::internal("1").unwrap());
+    assert_eq!(Question::of(&request), Some(question));
 }
 
 /// `cman_stop_timeout` can raise the limit of the metadata, but cannot lower it (KP-33).

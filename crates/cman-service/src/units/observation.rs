@@ -4,6 +4,7 @@
 //! does not prove that, so this includes remaining processes and mounts.
 
 use super::ServiceUnit;
+use cman_reports::Reason;
 
 /// What systemd calls the `ActiveState` of a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -97,8 +98,8 @@ impl UnitState {
 pub struct Observation {
     /// The units, in the order in which they stop.
     pub units: Vec<(ServiceUnit, UnitState)>,
-    /// Why this node cannot start them. This text and those below are for operators.
-    pub obstacle: Option<String>,
+    /// Why this node cannot start them.
+    pub obstacle: Option<Reason>,
     /// How something else on this node uses one of the service's devices (KP-37).
     pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.

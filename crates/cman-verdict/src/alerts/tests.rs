@@ -17,7 +17,8 @@ use cman_ipc::{
     outages::{OutageKind, ServiceOutage, Sight},
     problems::{Problem, ProblemCode, ProblemCode::*},
 };
-use cman_types::{Instant, NodeId, NodeSet, lock_message::LockMessage};
+use cman_reports::Clause;
+use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 
 /// All times are in seconds.
@@ -43,7 +44,7 @@ fn db_problem_on(node: u32, code: ProblemCode) -> Problem {
 
 /// The lock request by which a node publishes a *notice*: its offer, or a failure of its command.
 fn request(node: u32, notice: &Notice) -> ListedLock {
-    let terms = LockMessage::Alert(notice.clone()).encode().unwrap();
+    let terms = notice.to_request().unwrap();
     ListedLock { node: node_id(node), terms, token: None, hindrance: None }
 }
 
@@ -369,7 +370,7 @@ fn another_node_delivers_what_the_sender_could_not() {
 
     // n1 withdraws its offer, and publishes its error, which becomes an alarm.
     cluster.withdraw_offer(1);
-    cluster.locks.push(request(1, &Notice::Failing("no route".to_owned())));
+    cluster.locks.push(request(1, &Notice::Failing(Clause("no route".to_owned()))));
     let alarm = requests::alarms(&config, &cluster.locks).remove(0);
     assert!(alarm.text.starts_with("n1 cannot send alerts: no route"), "{alarm:?}");
 

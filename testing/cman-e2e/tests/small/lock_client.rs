@@ -9,10 +9,10 @@ use cman_client::{
     Connection, Lock, LockSession, Socket,
     ipc::ErrorCode,
     locks::{
-        Hindrance, LockChange, LockEnd, LockKind, LockName, LockTerms, MoveTarget,
-        tokio::Lock as AsyncLock,
+        Hindrance, LockChange, LockEnd, LockKind, LockName, LockScope, LockTerms, LockWatch,
+        MoveTarget, tokio::Lock as AsyncLock,
     },
-    types::lock::REQUESTS_MAX,
+    types::lock::{NOTE_BYTES_MAX, PAYLOAD_BYTES_MAX, REQUESTS_MAX},
 };
 use cman_e2e::{binaries, cases::Scale, cluster::Cluster, timeout::TIMEOUT};
 use std::time::Duration;
@@ -157,5 +157,41 @@ fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
     // An ordinary client sees only `job`, even if it asks for the questions by their prefix.
     let seen = [listed(Socket::Public, "")?, listed(Socket::Public, "service/?/")?];
     ensure!(seen == [1, 0], "{seen:?}");
+    Ok(())
+}
+
+/// Node 1 makes the requests, and a program on node 2 waits for them (LK-19, LK-20).
+#[test]
+fn a_subscriber_learns_of_a_request_and_reads_its_whole_payload() -> Result<()> {
+    let cluster = formed()?;
+    let run_dir = cluster.node(2)?.run_dir();
+    let mut daemon = Connection::open(&run_dir, Socket::Admin, "test")?;
+    let mut session = LockSession::open(&cluster.node(1)?.run_dir(), Socket::Admin, "test")?;
+
+    for (scope, name, size) in [
+        (LockScope::All, LockName::new("job")?, NOTE_BYTES_MAX),
+        (LockScope::Services, LockName::internal("test")?, PAYLOAD_BYTES_MAX),
+    ] {
+        let mut changes = LockWatch::open(&run_dir, Socket::Admin, "test", scope)?;
+        let with_payload = |size| LockTerms {
+            is_candidate: false,
+            payload: vec![7; size].into(),
+            ..LockTerms::new(name.clone())
+        };
+
+        session.request(with_payload(size + 1))?;
+        let event = session.next_event(Some(TIMEOUT))?.context("there is no refusal")?;
+        ensure!(matches!(event.change, LockChange::Refused(_)), "{event:?}");
+
+        session.request(with_payload(size))?;
+        session.finish_sending()?;
+        let listed = loop {
+            ensure!(changes.wait(Some(TIMEOUT))?, "the request for {name} was not announced");
+            if let Some(listed) = daemon.locks_below(name.as_str())?.pop() {
+                break listed;
+            }
+        };
+        ensure!(listed.terms == with_payload(size), "the payload of {name} has changed");
+    }
     Ok(())
 }

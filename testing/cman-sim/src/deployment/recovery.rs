@@ -12,6 +12,7 @@ use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},
 };
+use cman_reports::{Content, ServiceReport};
 use cman_service::{Plan, Work};
 use cman_types::NodeId;
 use core::time::Duration;
@@ -161,8 +162,9 @@ impl Deployment<'_> {
             parsed.config.services.iter().filter(|service| self.may_run(parsed, service));
         let name = &expected.find(|service| !self.runs(service))?.name;
         let requests = self.requests(on, &format!("service/{name}")).into_iter();
-        let requests: Vec<_> =
-            requests.map(|request| (request.node, request.terms.note, request.hindrance)).collect();
+        let requests: Vec<_> = requests
+            .map(|request| (request.node, ServiceReport::of(&request.terms), request.hindrance))
+            .collect();
         Some(format!("the service {name}: {requests:?}"))
     }
 

@@ -24,7 +24,7 @@ use cman_config::{
     service_settings::{ADDRESS_LAST, FAILBACK, FENCING, IF_NONE_READY, READY, STOP_TIME, Value},
 };
 use cman_edit::NewService;
-use cman_service::{Plan, Work, inquiry, keeper::RECOVERED_AFTER, past_fencing};
+use cman_service::{Plan, Work, details, keeper::RECOVERED_AFTER};
 use core::time::Duration;
 
 /// Each keeper has noticed a change of the configuration or of its readiness within this time.
@@ -237,8 +237,8 @@ impl Deployment<'_> {
 
     /// Whether a host knows that a service has recently got a node fenced.
     pub(super) fn has_cost_fencing(&self, on: usize, service: &ServiceConfig) -> bool {
-        let requests = self.requests(on, inquiry::PREFIX);
-        requests.iter().filter_map(past_fencing::service_of).any(|name| name == service.name)
+        let requests = self.requests(on, cman_types::lock::INTERNAL_PREFIX);
+        details::past_fencings(&requests).any(|(name, _)| name == service.name)
     }
 
     /// A round in which the set of ready nodes changes several times. The service must move to a

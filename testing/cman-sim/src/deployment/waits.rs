@@ -14,6 +14,7 @@ use cman_config::{
     combinations::{Arbiter, FenceKind},
 };
 use cman_failover_plan::{TakeoverTimes, recovery::Purpose};
+use cman_reports::{Content, ServiceReport};
 use cman_service::Work;
 use cman_verdict::losses::Loss;
 use core::time::Duration;
@@ -250,7 +251,8 @@ impl Deployment<'_> {
         if !self.watch_failover(with_overhead(promised), is_held)? {
             let on = self.draw_host();
             let requests = self.requests(on, &format!("service/{}", service.name)).into_iter();
-            let waits: Vec<_> = requests.map(|lock| (lock.terms.note, lock.hindrance)).collect();
+            let waits: Vec<_> =
+                requests.map(|lock| (ServiceReport::of(&lock.terms), lock.hindrance)).collect();
             let what = format!("{} waits for more than {promised:?}: {waits:?}", service.name);
             self.fail("no wait beyond the promise", what)?;
         }

@@ -6,20 +6,18 @@
 
 use cman_node::Session;
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
+use cman_reports::{Content, ServiceReport};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
     check_result::{CheckResult, FailureKind},
-    inquiry,
+    details::Details,
     keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
-    past_fencing,
-    reports::{self, Reports},
-    times::POLL_INTERVAL,
+    reports::Reports,
     units::UnitState,
-    warnings,
 };
 use cman_types::{
     ConfigId, Instant,
-    lock::{LockKind, LockName, LockTerms, MoveTarget},
+    lock::{INTERNAL_PREFIX, LockKind, LockName, MoveTarget},
     timeouts::Timeouts,
 };
 use core::time::Duration;
@@ -47,6 +45,8 @@ const LATENESS_MAX: Duration = Duration::from_millis(50);
 /// nodes delay their requests for a new service, so that a node on which its unit is already
 /// running can occupy the lock first (KP-10).
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
+/// The keeper learns of a change in the table of locks within this time, even on a busy machine.
+pub(super) const TABLE_DELAY_MAX: Duration = Duration::from_millis(250);
 const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
 /// The connection on which the keeper tells the cluster not to rely on this machine's watchdog.
 const WITHDRAWAL_SESSION: Session = Session(999_997);
@@ -72,11 +72,10 @@ struct Slot {
     check: Option<(Instant, CheckResult)>,
     /// The disks whose probes have not returned, and whether the service was using each.
     probes: Vec<(Disk, bool)>,
-    /// A keeper publishes warnings, past fencings and interruptions as lock requests that can never
-    /// win. This list and the next two have the ids of those requests.
-    warning_requests: Vec<u64>,
-    fencing_requests: Vec<u64>,
-    interruption_requests: Vec<u64>,
+    /// What the other nodes have been told about the service, besides its state.
+    details: Details,
+    /// The id of the request that carries `details`.
+    details_request: Option<u64>,
     /// Present if the service uses DRBD.
     copy: Option<KeeperCopy>,
 }
@@ -299,8 +298,8 @@ impl Keeper {
         let host = &around.world.hosts[self.process.host];
         let Some(daemon) = &host.running else { return };
 
-        self.reads_notices_at = around.now + POLL_INTERVAL;
-        let notices = Notices::of(&daemon.node.locks(around.now, inquiry::PREFIX), host.node);
+        self.reads_notices_at = around.now + TABLE_DELAY_MAX;
+        let notices = Notices::of(&daemon.node.locks(around.now, INTERNAL_PREFIX), host.node);
         if notices == self.notices {
             return;
         }
@@ -325,9 +324,8 @@ impl Keeper {
             for slot in &mut self.slots {
                 slot.request = None;
                 slot.grant = None;
-                slot.warning_requests.clear();
-                slot.fencing_requests.clear();
-                slot.interruption_requests.clear();
+                slot.details = Details::new(&slot.service.work().name);
+                slot.details_request = None;
                 if let Some(copy) = &mut slot.copy {
                     copy.disconnect();
                 }
@@ -390,6 +388,8 @@ impl Keeper {
 
         self.slots.push(Slot {
             copy: service.work().drbd().map(|_| KeeperCopy::default()),
+            details: Details::new(&service.work().name),
+            details_request: None,
             service,
             index,
             lock,
@@ -401,9 +401,6 @@ impl Keeper {
             requires_readiness: false,
             check: None,
             probes: Vec::new(),
-            warning_requests: Vec::new(),
-            fencing_requests: Vec::new(),
-            interruption_requests: Vec::new(),
         });
     }
 
@@ -689,14 +686,10 @@ impl Slot {
             *last_id += 1;
             *last_id
         };
+        let details_before = self.details.clone();
         match (action, self.request) {
-            (Action::Request { rank, obstacle }, _) => {
-                let terms = self.service.request_terms(lock, rank, obstacle);
-                process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
-            }
-            // A unit is running here without the lock, so no other node may get the lock (KP-10).
-            (Action::Occupy(note), former) => {
-                let terms = reports::occupying_terms(lock, note);
+            (Action::Request(offer), former) => {
+                let terms = self.service.request_terms(lock, &offer);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
                 if let Some(id) = former {
                     process.send(LockRequest::Release { id });
@@ -704,23 +697,12 @@ impl Slot {
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => {
-                process.send(LockRequest::Describe { id, note: state.to_string() });
+                let payload = ServiceReport::Holder(state).to_payload();
+                process.send(LockRequest::Amend { id, payload });
             }
-            (Action::Warn(texts), _) => {
-                let service = &self.service.work().name;
-                let terms = texts.into_iter().flat_map(|text| warnings::terms(service, text));
-                replace_requests(process, &mut self.warning_requests, terms, new_id);
-            }
-            (Action::ShowInterruption(interruption), _) => {
-                let service = &self.service.work().name;
-                let terms = interruption.and_then(|interruption| interruption.terms(service));
-                replace_requests(process, &mut self.interruption_requests, terms, new_id);
-            }
-            (Action::ShowFencing(is_shown), _) => {
-                let service = &self.service.work().name;
-                let terms = if is_shown { past_fencing::terms(service) } else { None };
-                replace_requests(process, &mut self.fencing_requests, terms, new_id);
-            }
+            (Action::Warn(warnings), _) => self.details.set_warnings(warnings),
+            (Action::ShowInterruption(interruption), _) => self.details.interruption = interruption,
+            (Action::ShowFencing(is_shown), _) => self.details.has_caused_fencing = is_shown,
             (Action::Release, Some(id)) => {
                 self.request = None;
                 self.grant = None;
@@ -731,23 +713,17 @@ impl Slot {
             }
             _ => {}
         }
-    }
-}
 
-/// Makes the new requests before it releases the old ones, as the real keeper does.
-fn replace_requests(
-    process: &mut Process,
-    requests: &mut Vec<u64>,
-    new: impl IntoIterator<Item = LockTerms>,
-    mut new_id: impl FnMut() -> u64,
-) {
-    let former = core::mem::take(requests);
-    for terms in new {
-        let id = new_id();
-        requests.push(id);
-        process.send(LockRequest::Acquire { id, terms });
-    }
-    for id in former {
-        process.send(LockRequest::Release { id });
+        // The new message is published before the old one is released, as by the real keeper.
+        if self.details != details_before {
+            let former = self.details_request.take();
+            if let Some(terms) = self.details.to_request() {
+                let id = *self.details_request.insert(new_id());
+                process.send(LockRequest::Acquire { id, terms });
+            }
+            if let Some(id) = former {
+                process.send(LockRequest::Release { id });
+            }
+        }
     }
 }

@@ -46,7 +46,6 @@ pub(super) fn parse(text: &str) -> Result<Mount, Failure> {
     };
     refuse_network_source(&fields)?;
     refuse_options_as_type(&fields)?;
-    // The path is stored instead of the tag, because earlier releases know fewer spellings of tags.
     let device = Mount::device_of_tag(fields.source);
     Ok(Mount {
         device: device.unwrap_or_else(|| Mount::unescape(fields.source)),

@@ -7,8 +7,9 @@ use super::peer::Peer;
 use crate::log::rate_limit::RateLimitedLog;
 use cman_io::{clock, lock::Lock};
 use cman_ipc::{ClassicRequest, CorosyncRequest, Message, Request, locks::KeeperRequest};
-use cman_service::inquiry::{self, Question};
-use cman_types::{Instant, text::one_line};
+use cman_reports::Content;
+use cman_service::inquiry::Question;
+use cman_types::{Instant, lock::LockTerms, text::one_line};
 use std::collections::BTreeMap;
 
 /// How many subjects have a rate limit of their own at a time. Further ones share a single limit.
@@ -80,17 +81,17 @@ fn kind(request: &Request) -> u16 {
 
 /// What the request asks for, if it changes the cluster.
 fn change(request: &Request) -> Option<String> {
-    // The programs that run services are called keepers. The command line tool sends them questions
-    // and orders in the form of requests for specially named locks (KP-16).
-    if let Request::Keeper(KeeperRequest::Acquire { terms, .. }) = request
-        && terms.name.as_str().starts_with(inquiry::PREFIX)
+    // The command line tool sends its questions and orders to the programs that run services as the
+    // payloads of lock requests (KP-16).
+    if let Request::Keeper(KeeperRequest::AcquireWithPayload { terms, payload, .. }) = request
+        && terms.name.is_internal()
     {
-        return match Question::from_requests(&[terms])? {
+        return match Question::of(&LockTerms { payload: payload.clone(), ..terms.clone() })? {
             Question::Restart(service) => {
                 Some(format!("restart the service {}", sanitized(&service)))
             }
             Question::Retry(service) => Some(format!("retry the service {}", sanitized(&service))),
-            Question::AcceptLoss(service, node) => {
+            Question::AcceptLoss { service, node } => {
                 Some(format!("start {} with outdated data on node {node}", sanitized(&service)))
             }
             _ => None,
@@ -190,8 +191,9 @@ mod tests {
     #[test]
     fn orders_to_keepers_count_as_changes_but_questions_do_not() {
         let change_of = |question: Question| {
-            let terms = question.to_requests(&inquiry::name("1").unwrap()).remove(0);
-            change(&Request::Keeper(KeeperRequest::Acquire { id: 1, terms }))
+            let terms = LockTerms::new(cman_types::lock::LockName::internal("1").unwrap());
+            let payload = question.to_payload();
+            change(&Request::Keeper(KeeperRequest::AcquireWithPayload { id: 1, terms, payload }))
         };
         assert_eq!(change_of(Question::Restart("db".into())).unwrap(), "restart the service db");
         assert_eq!(change_of(Question::Version(7)), None);

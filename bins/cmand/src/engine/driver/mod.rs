@@ -91,6 +91,8 @@ pub(crate) struct DriverState {
     fencings: BTreeMap<NodeId, FenceProgress>,
     /// What [`Node::service_changes`] was at the last report.
     service_changes: u64,
+    /// The same for [`Node::lock_changes`].
+    lock_changes: u64,
     /// Clients that wait for a change of votes, by ticket.
     vote_changes: BTreeMap<u64, oneshot::Sender<Result<(), VoteChangeError>>>,
     /// The end of the pause in reading data.
@@ -213,7 +215,7 @@ impl NodeDriver {
         self.transmitter.flush(&self.network);
         self.progress.outcome = self.drain_events();
         self.report_fencings();
-        self.report_services();
+        self.report_locks();
         self.dispatcher.after_read(data_datagrams);
         self.dispatcher.flush();
         // Record the end of the run, unless the node's final event has ended the recording.

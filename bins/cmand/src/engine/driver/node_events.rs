@@ -94,11 +94,17 @@ impl NodeDriver {
         }
     }
 
-    /// Wakes the task that watches the services if the node's counter of their changes has moved.
-    pub(super) fn report_services(&mut self) {
+    /// Wakes the task that watches the services, and the clients that wait for changes of the
+    /// locks, if the node's counters of such changes have moved.
+    pub(super) fn report_locks(&mut self) {
         let changes = self.node.service_changes();
         if std::mem::replace(&mut self.progress.service_changes, changes) != changes {
             self.control.services_changed.notify_one();
+            self.control.lock_changes.of_services.announce();
+        }
+        let changes = self.node.lock_changes();
+        if std::mem::replace(&mut self.progress.lock_changes, changes) != changes {
+            self.control.lock_changes.of_all.announce();
         }
     }
 

@@ -8,14 +8,19 @@ use cman_ipc::{
     reply::CHUNK_MAX,
 };
 use cman_replicated::{LockError, LockEvent, LockOutcome, LockRequest};
+use cman_types::lock::LockTerms;
 
-/// Approximate encoded size of a lock request in a list, without its name and its note.
+/// Approximate encoded size of a lock request in a list, without its name, note and payload.
 const REQUEST_BYTES: usize = 32;
 
 /// Returns the request as the error if this release does not know it.
 pub(super) fn node_request(request: KeeperRequest) -> Result<LockRequest, KeeperRequest> {
     Ok(match request {
         KeeperRequest::Acquire { id, terms } => LockRequest::Acquire { id, terms },
+        KeeperRequest::AcquireWithPayload { id, terms, payload } => {
+            LockRequest::Acquire { id, terms: LockTerms { payload, ..terms } }
+        }
+        KeeperRequest::Amend { id, payload } => LockRequest::Amend { id, payload },
         KeeperRequest::Release { id } => LockRequest::Release { id },
         KeeperRequest::Describe { id, note } => LockRequest::Describe { id, note },
         KeeperRequest::Sweep { remaining } => LockRequest::Sweep { remaining },
@@ -46,6 +51,7 @@ pub(super) const fn code_and_advice(error: LockError) -> (ErrorCode, &'static st
     match error {
         LockError::NoFencing => (ErrorCode::Refused, "set up fencing: see `cman fence --help`"),
         LockError::TooMany => (ErrorCode::Refused, "release locks that are not needed any more"),
+        LockError::TooLarge => (ErrorCode::Refused, "use fewer or shorter parameters"),
         LockError::NumberInUse => (ErrorCode::Exists, "use each number once"),
         LockError::NotWaiting(_) | LockError::NoSuccessor => {
             (ErrorCode::NotFound, "see `cman lock list`")
@@ -58,19 +64,20 @@ pub(crate) const fn list_reply(requests: Vec<ListedLock>) -> Reply {
     Reply::LockList(LockListChunk { requests, last: true })
 }
 
-/// Commands also use lock requests to send questions to the programs that run the services, with
-/// the text in the request's *note*. This removes such requests from a list, because they may
-/// contain the parameters of resource agents, which not every client may see (KP-36).
-pub(crate) fn without_questions(mut list: LockListChunk) -> LockListChunk {
-    list.requests
-        .retain(|request| !request.terms.name.as_str().starts_with(cman_service::inquiry::PREFIX));
+/// Removes cman's internal messages from a list. They may contain the parameters of resource agents
+/// or the log of a unit, which not every client may see (KP-36).
+pub(crate) fn without_internal(mut list: LockListChunk) -> LockListChunk {
+    list.requests.retain(|request| !request.terms.name.is_internal());
     list
 }
 
 /// Splits a long list into several replies.
 pub(crate) fn split_list(list: LockListChunk) -> Vec<Reply> {
-    let bytes = |request: &ListedLock| {
-        REQUEST_BYTES + request.terms.name.as_bytes().len() + request.terms.note.len()
+    let bytes = |ListedLock { terms, .. }: &ListedLock| {
+        REQUEST_BYTES
+            + terms.name.as_bytes().len()
+            + terms.note.len()
+            + terms.payload.as_bytes().len()
     };
     let chunks = chunks::split(list.requests, bytes, CHUNK_MAX).into_iter();
     chunks.map(|(requests, last)| Reply::LockList(LockListChunk { requests, last })).collect()

@@ -2,9 +2,9 @@
 //!
 //! A client that requests a lock and runs work under it is a *keeper*. Its request is multicast,
 //! and so enters the lock table of every member. A request may win only if it is a *candidate*.
-//! Other requests just show their *note*, a short text, to all members.
+//! Other requests just carry a note or a payload to all members.
 
-use super::{ClientRequestId, Locks, OwnRequest, Phase, abandoned_note};
+use super::{ClientRequestId, Locks, OwnRequest, Phase, show, show_abandoned};
 use crate::{
     ClientEvent,
     locks::{
@@ -14,9 +14,10 @@ use crate::{
     message::Message,
     output::{Outbox, Session},
 };
+use cman_reports::{Content, HolderState, PlannedStop, ServiceReport};
 use cman_types::{
     Instant,
-    lock::{NOTE_BYTES_MAX, NOTE_LEAVING, REQUESTS_MAX},
+    lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
 };
 
 impl Locks {
@@ -46,6 +47,11 @@ impl Locks {
                     self.update(number, out, |terms| terms.note = truncate_note(note));
                 }
             }
+            LockRequest::Amend { id, payload } => {
+                if let Some(&number) = self.numbers.get(&(session, id)) {
+                    self.update(number, out, |terms| terms.payload = payload);
+                }
+            }
             LockRequest::Sweep { remaining } => self.sweep(session, &remaining, out),
             LockRequest::Move { name, target } => self.request_move(name, target, out)?,
         }
@@ -60,6 +66,7 @@ impl Locks {
         mut terms: LockTerms,
         out: &mut Outbox,
     ) -> Result<(), LockOutcome> {
+        terms.note = truncate_note(terms.note);
         self.check_request(client, &terms).map_err(LockOutcome::Refused)?;
         // A *hindrance* is a reason why the work could not start now, even if the lock were free.
         let hindrance = self.hindrance(now, &terms);
@@ -69,7 +76,6 @@ impl Locks {
             return Err(LockOutcome::Busy(hindrance.clone()));
         }
 
-        terms.note = truncate_note(terms.note);
         if self.is_leaving {
             withdraw_for_leaving(&mut terms);
         }
@@ -91,6 +97,8 @@ impl Locks {
             Err(LockError::NumberInUse)
         } else if self.own.len() >= REQUESTS_MAX {
             Err(LockError::TooMany)
+        } else if !terms.is_within_limits() {
+            Err(LockError::TooLarge)
         } else if self.gate.rules.lacks_fencing(terms.kind, self.me) {
             Err(LockError::NoFencing)
         } else {
@@ -148,13 +156,13 @@ impl Locks {
             match self.phase(number) {
                 Some(Phase::Holding { .. }) => {
                     self.begin_ending(number, now);
-                    self.update(number, out, |terms| terms.note = abandoned_note());
+                    self.update(number, out, show_abandoned);
                 }
                 // The lock was lost before, and the keeper may have ended before it could say that
-                // its work is stopping. A holder without a note would count as running.
+                // its work is stopping. It must not go on to count as running.
                 Some(Phase::Ending { .. }) => self.update(number, out, |terms| {
-                    if terms.note.is_empty() {
-                        terms.note = abandoned_note();
+                    if seems_to_run(terms) {
+                        show_abandoned(terms);
                     }
                 }),
                 _ => self.release(number, out),
@@ -186,7 +194,18 @@ pub(super) const fn gives_up(terms: &LockTerms, hindrance: &Hindrance) -> bool {
 
 fn withdraw_for_leaving(terms: &mut LockTerms) {
     terms.is_candidate = false;
-    terms.note = NOTE_LEAVING.to_owned();
+    // An occupying request keeps its report, which says why all nodes have to wait.
+    if !terms.is_occupied {
+        show(terms, &ServiceReport::Obstacle(PlannedStop::NodeLeaves.into()));
+    }
+}
+
+/// Whether nothing in the request of a holder tells that its work is in trouble, or is ending.
+fn seems_to_run(terms: &LockTerms) -> bool {
+    match ServiceReport::of(terms) {
+        Some(report) => report == ServiceReport::Holder(HolderState::Running),
+        None => terms.note.is_empty(),
+    }
 }
 
 fn truncate_note(mut note: String) -> String {

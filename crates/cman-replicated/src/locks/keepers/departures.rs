@@ -2,14 +2,24 @@
 //!
 //! Two nodes that decide to leave in the same second would each count on the vote of the other. So
 //! a node first puts a *notice* into the lock table, where all members see the notices in the same
-//! order. A notice is a lock request that can never win. It therefore needs no new kind of message,
-//! and is dropped like any other request when its node leaves the view.
+//! order. A notice is a lock request that can never win, so it is dropped like any other request
+//! when its node leaves the view.
 
 use super::{Locks, Phase};
-use crate::{locks::LockOperation, message::Message, output::Outbox};
-use cman_types::{NodeId, NodeSet, lock::REQUESTS_MAX, lock_message::LockMessage};
+use crate::{
+    locks::{LockName, LockOperation},
+    message::Message,
+    output::Outbox,
+};
+use cman_reports::Content;
+use cman_types::{NodeId, NodeSet, lock::REQUESTS_MAX};
 
-pub use cman_types::lock_message::DepartureNotice;
+pub use cman_reports::DepartureNotice;
+
+/// All notices are requests for one lock, so that they have one order.
+fn lock() -> Option<LockName> {
+    LockName::internal("departures").ok()
+}
 
 /// The notices of all members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -29,41 +39,49 @@ impl Locks {
     pub(crate) fn set_notice(&mut self, notice: DepartureNotice, is_given: bool, out: &mut Outbox) {
         if is_given {
             self.give_notice(notice, out);
-        } else if let Some(number) = self.own_notice(notice.name()) {
+        } else if let Some(number) = self.own_notice(notice) {
             self.release(number, out);
         }
     }
 
     pub(crate) fn departures(&self) -> Departures {
-        let notices = |notice: DepartureNotice| {
-            let name = notice.name();
+        let mut departures = Departures::default();
+        let Some(lock) = lock() else { return departures };
+        for entry in self.table.of(&lock) {
             // A notice that this node has withdrawn stays in the table until the release is
-            // delivered. This node must not act on it meanwhile, so it is skipped.
-            let current = self.own_notice(name);
-            self.table
-                .entries_below(name)
-                .filter(move |entry| entry.node != self.me || Some(entry.number) == current)
-                .map(|entry| entry.node)
-        };
-        Departures {
-            queue: notices(DepartureNotice::WantsToLeave).collect(),
-            begun: notices(DepartureNotice::HasBegun).collect(),
-            with_protected_work: notices(DepartureNotice::HasProtectedWork).collect(),
+            // delivered. This node must not act on it meanwhile.
+            if entry.node == self.me && self.phase(entry.number) != Some(Phase::Waiting) {
+                continue;
+            }
+            match DepartureNotice::of(&entry.terms) {
+                Some(DepartureNotice::WantsToLeave) => departures.queue.push(entry.node),
+                Some(DepartureNotice::HasBegun) => {
+                    departures.begun.insert(entry.node);
+                }
+                Some(DepartureNotice::HasProtectedWork) => {
+                    departures.with_protected_work.insert(entry.node);
+                }
+                Some(DepartureNotice::EndsQuorum) | None => {}
+            }
         }
+        departures
     }
 
-    /// The number of the request by which this node gives the notice `name` at present. Such a
-    /// request is `Waiting` until it is withdrawn, because it never wins.
-    fn own_notice(&self, name: &str) -> Option<u64> {
-        self.numbers_where(|own| own.phase == Phase::Waiting && own.terms.name.as_str() == name)
-            .pop()
+    /// The number of the request by which this node gives a notice at present. Such a request is
+    /// `Waiting` until it is withdrawn, because it never wins.
+    fn own_notice(&self, notice: DepartureNotice) -> Option<u64> {
+        self.numbers_where(|own| {
+            own.phase == Phase::Waiting && DepartureNotice::of(&own.terms) == Some(notice)
+        })
+        .pop()
     }
 
     fn give_notice(&mut self, notice: DepartureNotice, out: &mut Outbox) {
         if self.own.len() < REQUESTS_MAX
-            && self.own_notice(notice.name()).is_none()
-            && let Ok(terms) = LockMessage::Departure(notice).encode()
+            && self.own_notice(notice).is_none()
+            && let Some(lock) = lock()
         {
+            let terms = notice.to_message(lock);
             let number = self.add(None, terms.clone(), Phase::Waiting);
             out.multicast(&Message::Lock(LockOperation::Request { number, terms }));
         }

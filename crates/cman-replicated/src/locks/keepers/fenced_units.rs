@@ -9,14 +9,15 @@
 //! The *holdings* of a node are the locks of its fenced units, each with its *fencing token*, a
 //! number that is higher for each new holder. The *table* lists the lock requests of all members.
 
-use super::{Locks, Phase};
+use super::{Locks, Phase, show};
 use crate::{
     fencing::{Holdings, Token},
     locks::{Entry, LockKind, LockName},
     output::Outbox,
 };
+use cman_reports::ServiceReport;
 
-const NOTE_NO_STORAGE: &str = "the node is fenced from its storage";
+const NO_STORAGE: &str = "the node is fenced from its storage";
 
 /// The fenced units of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -100,16 +101,13 @@ impl Locks {
         }
 
         if lacks_storage && own.terms.is_candidate {
-            own.note_as_candidate = Some(own.terms.note.clone());
+            own.terms_as_candidate = Some(own.terms.clone());
             self.update(entry.number, out, |terms| {
                 terms.is_candidate = false;
-                terms.note = NOTE_NO_STORAGE.to_owned();
+                show(terms, &ServiceReport::Obstacle(NO_STORAGE.into()));
             });
-        } else if !lacks_storage && let Some(original_note) = own.note_as_candidate.take() {
-            self.update(entry.number, out, |terms| {
-                terms.is_candidate = true;
-                terms.note = original_note;
-            });
+        } else if !lacks_storage && let Some(original) = own.terms_as_candidate.take() {
+            self.update(entry.number, out, |terms| *terms = original);
         }
     }
 }

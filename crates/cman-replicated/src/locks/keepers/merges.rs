@@ -43,6 +43,7 @@ impl Locks {
     pub(crate) fn on_synced(&mut self, all: &AllSnapshots) {
         self.table.on_synced(all);
         self.rivals = Rivals::of(&self.table);
+        self.service_changes += 1;
 
         let issued = IssuedTokens::of_members(all);
         let own_entries = self.table.entries().filter(|entry| entry.node == self.me);
@@ -50,16 +51,13 @@ impl Locks {
         self.outranked = outranked.filter_map(|entry| entry.token).collect();
     }
 
-    /// Gives up the lock of `entry`, if it has a rival and the time to give way has come. The
-    /// weaker rival gives way at once, and the stronger one only if the weaker one fails to do so.
+    /// Gives up the lock of `entry`, if it has a stronger rival.
     pub(super) fn examine_rivals(&mut self, now: Instant, entry: &Entry, out: &mut Outbox) {
-        let Some(deadline) = self.rivals.deadline(now, &self.table, entry) else { return };
+        if !self.rivals.must_give_way(&self.table, entry) {
+            return;
+        }
 
         match self.phase(entry.number) {
-            Some(Phase::Holding { .. }) if now < deadline => {
-                self.due = self.due.min(deadline);
-                return;
-            }
             // A keeper may be watching only the daemon's shared memory. That shows the *tenure*,
             // which is the node's current stretch of quorum, but no single locks. So the tenure has
             // to end, and the node loses all its locks. The next tenure begins `now`.

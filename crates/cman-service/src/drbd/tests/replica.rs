@@ -16,6 +16,7 @@ use crate::{
     Action,
     drbd::{Chore, CopyLock, DrbdAction, DrbdInput, Pair, PartnerView, Replica, ServiceStanding},
 };
+use cman_ipc::locks::ListedLock;
 use cman_types::{Instant, NodeId};
 use core::time::Duration;
 
@@ -60,9 +61,11 @@ fn requests(actions: &[DrbdAction], wanted: CopyLock) -> bool {
 }
 
 fn confirms_partner(actions: &[DrbdAction]) -> bool {
-    let confirmation = format!("\"confirms\":{PARTNER_TOKEN}");
     actions.iter().any(|action| {
-        matches!(action, DrbdAction::Publish(Some(terms)) if terms.note.contains(&confirmation))
+        let DrbdAction::Publish(Some(terms)) = action else { return false };
+        let node = node(2);
+        let locks = [ListedLock { node, terms: terms.clone(), token: None, hindrance: None }];
+        crate::drbd::table::Report::all("db", &locks)[&node].confirms == Some(PARTNER_TOKEN)
     })
 }
 

@@ -8,7 +8,7 @@ use cman_ipc::{
     copies::{CopyLink, CopyLink::*, CopyState, CopyState::*, DataCopy},
     locks::ListedLock,
 };
-use cman_types::{NodeId, lock::NOTE_BYTES_MAX};
+use cman_types::NodeId;
 
 /// A cluster with the DRBD service `db`. `attributes` are added to its `<service>` element.
 fn config(attributes: &str) -> Config {
@@ -94,17 +94,4 @@ fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
     assert!(split_brain[0].contains("drbdadm connect --discard-my-data r0` on n1"));
 
     assert!(texts(&config, [(Current, Connected); 2])[0].ends_with("run `cman service start db`"));
-}
-
-#[test]
-fn the_longest_report_fits_into_a_note() {
-    let copy = DataCopy {
-        node: NodeId::new(u32::MAX).unwrap_or(NodeId::MIN),
-        state: Resynchronizing,
-        link: StandAlone,
-        synced_percent: Some(100),
-        interrupted_at: Some(u64::MAX),
-    };
-    let note = Report { copy, confirms: Some(u64::MAX), has_mark: true }.terms("db").unwrap().note;
-    assert!(note.len() <= NOTE_BYTES_MAX, "{note}");
 }

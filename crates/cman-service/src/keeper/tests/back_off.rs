@@ -7,6 +7,8 @@
 use super::*;
 use HolderState::{Running, Starting, Unhealthy};
 
+const FAILED_CHECK: &str = "the check failed 3 times in 4 s: status 1";
+
 /// A node that has given up a service whose check has never passed there.
 fn tried_node() -> Bench {
     let plan = Plan { check: Some(health_check()), ..default_plan() };
@@ -84,7 +86,7 @@ fn the_time_in_which_a_service_hangs_does_not_count_as_recovery() {
 #[test]
 fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
     let mut bench = tried_node();
-    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate()]);
+    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate(Some(FAILED_CHECK))]);
 
     assert_eq!(bench.send(holder_elsewhere(Starting)), []);
     assert_eq!(bench.send(holder_elsewhere(Running)), [Release, unproven_candidate()]);
@@ -98,7 +100,12 @@ fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
 fn a_retry_by_the_operator_restores_the_rank_of_a_tried_node() {
     let mut bench = tried_node();
 
-    assert_eq!(bench.send(Input::Retry), [Release, candidate()]);
+    // Only the failed start is still reported, because nothing has shown that it is repaired.
+    let candidacy = Candidacy { failed_start: Some(FAILED_CHECK.into()), ..Candidacy::default() };
+    assert_eq!(
+        bench.send(Input::Retry),
+        [Release, request_with(ServiceReport::Candidate(candidacy))]
+    );
 }
 
 /// A reboot is no repair, so the failed start is read back from the disk (KP-17).
@@ -106,7 +113,8 @@ fn a_retry_by_the_operator_restores_the_rank_of_a_tried_node() {
 fn a_node_still_counts_as_tried_after_a_reboot() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());
 
-    assert_eq!(bench.send(Input::FailedStartWasStored), [Release, tried_candidate()]);
+    let problem = "the reason is in the log from before cman's restart";
+    assert_eq!(bench.send(Input::FailedStartWasStored), [Release, tried_candidate(Some(problem))]);
 }
 
 /// A service that works badly is better than none (KP-17).
@@ -114,14 +122,17 @@ fn a_node_still_counts_as_tried_after_a_reboot() {
 fn the_pause_ends_if_no_other_node_takes_an_impaired_service() {
     let mut bench = tried_node();
 
-    assert_eq!(bench.send(standby_is(Standby::Missing)), [Release, tried_candidate()]);
+    assert_eq!(
+        bench.send(standby_is(Standby::Missing)),
+        [Release, tried_candidate(Some(FAILED_CHECK))]
+    );
 }
 
 /// A check fails everywhere while a backend is down. That must not leave a failed start on record
 /// for each standby, which would be a lasting alarm (KP-17).
 #[test]
 fn a_check_that_fails_on_every_node_blames_none_of_them() {
-    let unhealthy = Some(Unhealthy("status 1".to_owned()));
+    let unhealthy = Some(Unhealthy("status 1".into()));
     let mut bench = tried_node();
 
     bench.watch_peers(unhealthy.clone(), Standby::Available);
@@ -129,7 +140,7 @@ fn a_check_that_fails_on_every_node_blames_none_of_them() {
 
     bench.watch_peers(unhealthy, Standby::Missing);
     assert_eq!(bench.service.back_off.failed_start, None);
-    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate()]);
+    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate(None)]);
 }
 
 /// Otherwise a standby would count as untried after each reboot. The service would move to it, and
@@ -138,7 +149,7 @@ fn a_check_that_fails_on_every_node_blames_none_of_them() {
 fn the_failed_start_stays_on_disk_until_the_service_works() {
     let mut bench = tried_node();
 
-    let actions = bench.send_unfiltered(holder_elsewhere(Unhealthy("status 1".to_owned())));
+    let actions = bench.send_unfiltered(holder_elsewhere(Unhealthy("status 1".into())));
     assert!(!actions.contains(&StoreFailedStart(false)));
 
     let actions = bench.send_unfiltered(holder_elsewhere(Running));

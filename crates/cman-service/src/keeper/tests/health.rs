@@ -6,7 +6,7 @@
 //! which failed checks are ignored. Checks run every 2 s.
 
 use super::*;
-use crate::failures::Interruption;
+use crate::details::Interruption;
 use HolderState::{NotUp, Running, Starting, Unhealthy};
 
 /// A holder whose unit has just started, and whose first health check is in progress.

@@ -8,15 +8,14 @@ use super::*;
 use crate::check_result::{STATUS_NODE_FAULT, of_status};
 use HolderState::{Running, Unhealthy};
 
-const NOT_READY: &str = "not ready: status 1";
+fn not_ready() -> Reason {
+    Reason::NotReady("status 1".into())
+}
 const TOLERANCE: Duration = Duration::from_secs(5);
 /// An exit status that says nothing about the cause of a failure.
 const STATUS_FAILED: i32 = 1;
 /// More runs than any failover in these tests needs.
 const RUNS_MAX: u64 = 10;
-/// The rank of a node that is a candidate although it is not ready. The value is spelt out here,
-/// because nodes with different releases compare their ranks.
-const LAST_RESORT_RANK: u32 = 1 << 20;
 
 /// A node on which the service has just been configured.
 fn node_awaiting_first_result(if_none_ready: IfNoneReady) -> Bench {
@@ -67,9 +66,9 @@ fn runs_until_move(bench: &mut Bench, status: i32, runs_max: u64) -> Option<u64>
 fn only_a_run_that_began_after_the_grant_lets_a_required_service_start() {
     let mut bench = node_awaiting_first_result(IfNoneReady::Stop);
     // After 2 s without a result, the node reports that it is not ready.
-    assert_eq!(bench.wait_ms(2000), [no_candidate("not ready: no result yet")]);
+    assert_eq!(bench.wait_ms(2000), [no_candidate(Reason::AwaitsReadiness)]);
 
-    let after_failure = vec![Release, no_candidate(NOT_READY)];
+    let after_failure = vec![Release, no_candidate(not_ready())];
     for (result, actions) in [(failed("status 1"), after_failure), (Ok(()), vec![PutAddress])] {
         assert_eq!(bench.pass_ready_check(), [Release, candidate()]);
 
@@ -98,7 +97,7 @@ fn three_failures_in_a_row_end_a_required_service_without_a_back_off() {
     // The first failure is confirmed after 0.2 s, and the third one stops the service.
     assert_eq!(bench.times_of(&RunReadyCheck(ready_check(IfNoneReady::Stop)), 1000), [200]);
     assert_eq!(bench.fail_ready_check(), []);
-    assert_eq!(bench.fail_ready_check(), [RemoveAddress, Release, no_candidate(NOT_READY)]);
+    assert_eq!(bench.fail_ready_check(), [RemoveAddress, Release, no_candidate(not_ready())]);
 
     // Even without a holder, the node is a candidate again only when it is ready.
     assert_eq!(bench.watch_peers(None, Standby::Missing), []);
@@ -114,12 +113,12 @@ fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
     }
 
     assert_eq!(bench.watch_peers(Some(Running), Standby::Missing), []);
-    assert_eq!(bench.state(), Unhealthy(NOT_READY.into()));
+    assert_eq!(bench.state(), Unhealthy(not_ready()));
 
     // A shared cause may have gone, so the holder gets three more intervals to get ready (KP-27).
     assert_eq!(bench.watch_peers(Some(Running), Standby::Available), []);
     bench.wait_ms(2 * CHECK_INTERVAL_MS);
-    let moved = [RemoveAddress, Release, no_candidate(NOT_READY)];
+    let moved = [RemoveAddress, Release, no_candidate(not_ready())];
     assert_eq!(bench.watch_peers(Some(Running), Standby::Available), moved);
 }
 
@@ -137,14 +136,15 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
 
     // The node becomes a candidate only if there is neither a holder nor another candidate.
     assert_eq!(bench.watch_peers(None, Standby::Available), []);
-    let last_resort = [Release, Request { rank: LAST_RESORT_RANK, obstacle: None }];
+    let candidacy = Candidacy { is_last_resort: true, ..Candidacy::default() };
+    let last_resort = [Release, request_with(ServiceReport::Candidate(candidacy))];
     assert_eq!(bench.watch_peers(None, Standby::Missing), last_resort);
 
     // Another candidate may be a last resort too, so only a holder makes the node withdraw.
     assert_eq!(bench.watch_peers(None, Standby::Available), []);
     assert_eq!(
         bench.watch_peers(Some(Running), Standby::Missing),
-        [Release, no_candidate(NOT_READY)]
+        [Release, no_candidate(not_ready())]
     );
 
     // The node is a last resort again, and wins. It starts although there is another candidate.
@@ -160,7 +160,7 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
     assert_eq!(bench.send(Input::Granted), [PutAddress, Announce]);
     assert_eq!(bench.send(Input::Peers(held_here)), []);
 
-    assert_eq!(bench.send(Input::Revoked), [RemoveAddress, Release, no_candidate(NOT_READY)]);
+    assert_eq!(bench.send(Input::Revoked), [RemoveAddress, Release, no_candidate(not_ready())]);
 }
 
 /// The check shows that the node can serve again (KP-21).

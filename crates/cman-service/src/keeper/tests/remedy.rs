@@ -168,7 +168,7 @@ fn a_service_that_cannot_be_tested_is_a_warning_and_after_a_minute_an_outage() {
     assert_eq!(bench.state(), HolderState::Running);
 
     run_short_of_processes(&mut bench, seconds(200));
-    assert_eq!(bench.state(), HolderState::Unhealthy(shortage::PROBLEM.to_owned()));
+    assert_eq!(bench.state(), HolderState::Unhealthy(shortage::PROBLEM.into()));
 
     assert_eq!(run_checks(&mut bench, STATUS_PASSED, seconds(4)), None);
     assert_eq!(bench.state(), HolderState::Running);

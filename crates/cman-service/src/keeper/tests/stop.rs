@@ -224,11 +224,19 @@ fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
 
     // A queued start does not count yet.
     assert_eq!(bench.unit_is(UnitState { job: Some(Job::Other), ..inactive() }), []);
-    let note = "stopping: its unit was started here outside of cman, and is being stopped";
-    assert_eq!(bench.unit_is(active()), [stop_unit(), Occupy(note.to_owned())]);
+    let reason = "its unit was started here outside of cman, and is being stopped";
+    assert_eq!(
+        bench.unit_is(active()),
+        [stop_unit(), occupying(HolderState::Stopping(reason.into()))]
+    );
 
     let actions = fail_to_stop_for_seconds(&mut bench, 100, &busy_mount());
-    assert!(actions.iter().all(|action| matches!(action, Occupy(_))));
+    assert!(
+        actions.iter().all(|action| matches!(
+            action,
+            Request(Offer { report: ServiceReport::Occupied(_), .. })
+        ))
+    );
     assert!(bench.service.is_stuck());
 
     assert_eq!(bench.unit_is(inactive()), [Release, candidate()]);
@@ -240,8 +248,8 @@ fn a_foreign_use_of_a_device_occupies_the_lock_and_is_left_alone() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());
 
     let used = Observation { foreign_use: Some("fsck".into()), ..observation(inactive()) };
-    let note = HolderState::NotUp("fsck".into()).to_string();
-    assert_eq!(bench.send(Input::Observed(used)), [Occupy(note)]);
+    let report = ServiceReport::ForeignUse("fsck".into());
+    assert_eq!(bench.send(Input::Observed(used)), [request_with(report)]);
     assert_eq!(bench.wait_ms(100_000), []);
 
     assert_eq!(bench.unit_is(inactive()), [Release, candidate()]);
@@ -324,7 +332,7 @@ fn a_delayed_stop_after_a_reconnection_is_reported_and_ended_by_a_kill() {
 
     let state = HolderState::StopDelayed("/srv is still mounted, and used by sh (pid 7)".into());
     let actions = fail_to_stop_for_seconds(&mut bench, 11, &busy_mount());
-    assert_eq!(actions, [Occupy(state.to_string()), Kill(control_groups()), KillUsers]);
+    assert_eq!(actions, [occupying(state), Kill(control_groups()), KillUsers]);
     assert!(bench.service.is_left_over());
 
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);

@@ -204,7 +204,7 @@ fn an_outage_of_the_whole_array_ends_with_a_restart_on_the_same_node() {
     let mut node = DiskBench::holder(default_plan());
     node.standby = Standby::Missing;
     assert_eq!(node.run_seconds(600, &fails()), [warning(UNREADABLE), Warn(Vec::new())]);
-    assert_eq!(node.bench.state(), HolderState::Unhealthy(UNREADABLE.to_owned()));
+    assert_eq!(node.bench.state(), HolderState::Unhealthy(UNREADABLE.into()));
 
     // The standby notices the return a little earlier.
     node.standby = Standby::Available;

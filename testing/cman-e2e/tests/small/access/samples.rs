@@ -15,7 +15,7 @@ use cman_client::ipc::{
 };
 use cman_types::{
     BarrierName, Epoch, GroupName,
-    lock::{LockKind, LockName, LockTerms, MoveTarget},
+    lock::{LockKind, LockName, LockTerms, MoveTarget, Payload},
     witness::ViewName,
 };
 
@@ -49,12 +49,13 @@ pub(super) fn join(group: &str) -> Result<Request> {
 /// words for that argument.
 fn exceptions() -> Result<Vec<(&'static str, Request)>> {
     let acquire = |terms| Request::Keeper(KeeperRequest::Acquire { id: 1, terms });
-    let service_lock = LockTerms::new(LockName::new("service/?/1")?);
+    let message = LockTerms { is_candidate: false, ..LockTerms::new(LockName::internal("1")?) };
     let unit = LockTerms { kind: LockKind::FencedUnit, ..LockTerms::new(LockName::new("unit")?) };
     let device_key = "runtime.votequorum.qdevice.1.name".to_owned();
     let user_key = || "uidgid.uid.61999".to_owned();
     Ok(vec![
-        ("service/*", acquire(LockTerms { is_candidate: false, ..service_lock })),
+        ("service/*", acquire(message.clone())),
+        ("service/*", Request::Keeper(with_payload(message))),
         ("for a unit", acquire(unit)),
         ("cman-fence-*", join("cman-fence-roll-call")?),
         ("dlm:*", join("dlm:controld")?),
@@ -88,6 +89,7 @@ fn general() -> Result<Vec<Request>> {
         Request::GroupSend { group, payload: "hello".into(), safe: false },
         Request::Kill { node: absent_node() },
         Request::Leave { remove: false, force: false },
+        Request::LockChanges { is_for_all: true, seen: 0 },
         Request::LockList { prefix: String::new() },
         Request::LockMove { name: LockName::new("job")?, target: MoveTarget::Elsewhere },
         Request::Logs,
@@ -195,10 +197,16 @@ fn corosync() -> Vec<Request> {
     requests.into_iter().map(Request::Corosync).chain([set_key(&key())]).collect()
 }
 
+fn with_payload(terms: LockTerms) -> KeeperRequest {
+    KeeperRequest::AcquireWithPayload { id: 1, terms, payload: vec![0].into() }
+}
+
 /// The requests of a *keeper*, which is a program that holds cluster-wide locks.
 fn keeper() -> Result<Vec<Request>> {
     let requests = [
         KeeperRequest::Acquire { id: 1, terms: LockTerms::new(LockName::new("job")?) },
+        with_payload(LockTerms::new(LockName::new("other job")?)),
+        KeeperRequest::Amend { id: 1, payload: Payload::default() },
         KeeperRequest::Describe { id: 1, note: String::new() },
         KeeperRequest::Release { id: 1 },
         KeeperRequest::Sweep { remaining: Vec::new() },

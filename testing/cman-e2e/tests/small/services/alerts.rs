@@ -89,7 +89,7 @@ impl Alerted {
         let run_dir = self.fixture.cluster.node(3)?.run_dir();
         let has_count = |_: &_| {
             let mut daemon = Connection::open(&run_dir, Socket::Admin, "test")?;
-            Ok(daemon.locks_below("service/?alert/")?.len() == count)
+            Ok(daemon.locks_below("service/?/alerts")?.len() == count)
         };
         self.fixture
             .cluster
@@ -242,7 +242,7 @@ fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
         shown += &fixture.done(1, command)?;
     }
     shown.extend(fixture.cluster.nodes().map(|node| node.log()));
-    ensure!(!shown.contains(TOKEN) && !shown.contains("?alert"), "{shown}");
+    ensure!(!shown.contains(TOKEN) && !shown.contains("service/?/"), "{shown}");
     let report = alerted.file("report.tar.gz").display().to_string();
     fixture.done(1, &format!("report --output {report}"))?;
     let found = run("sh", &["-c", &format!("zcat {report} | grep -aoE '{TOKEN}|<alert'")])?;

@@ -10,7 +10,6 @@ use cman_replicated::{LockOutcome, LockRequest};
 use cman_service::{
     Input, Service,
     drbd::{Chore, CopyLock, DrbdAction, DrbdInput, PartnerView, ResourceState},
-    times::POLL_INTERVAL,
 };
 use cman_types::Instant;
 use core::time::Duration;
@@ -19,7 +18,7 @@ use std::collections::BTreeMap;
 use super::Mirror;
 use crate::{
     coverage::CoveragePoint,
-    locks::{Surroundings, process::Process},
+    locks::{Surroundings, keeper::TABLE_DELAY_MAX, process::Process},
 };
 
 /// `drbdsetup` takes at most this long, and may read the kernel at the very beginning of that time.
@@ -69,7 +68,7 @@ impl KeeperCopy {
 
         if now >= self.polls_at {
             // A result takes two polls to reach the service, so each gets half of the interval.
-            self.polls_at = now + POLL_INTERVAL / 2;
+            self.polls_at = now + TABLE_DELAY_MAX / 2;
             inputs.extend(self.polled.take().map(DrbdInput::Table));
             let host = &around.world.hosts[process.host];
             if let Some(daemon) = &host.running
