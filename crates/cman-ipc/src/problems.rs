@@ -121,6 +121,7 @@ codes! {
     Gfs2Unusable = "gfs2-unusable", Warning;
     ServiceOverlap = "service-overlap", Critical;
     AddressOutdated = "address-outdated", Warning;
+    WireVersion = "wire-version", Warning;
 }
 
 impl ProblemCode {

@@ -22,7 +22,7 @@ use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
     lock::LockName, witness::ViewName,
 };
-use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
+use cman_wire::{WIRE_VERSION, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -161,8 +161,8 @@ pub struct Setup {
     /// The ids of the keys that the cipher has, where `None` stands for no encryption. This node
     /// encrypts with the first one, and accepts all.
     pub keys: Vec<Option<u8>>,
-    /// Lowest and highest supported wire version; the daemon passes [`WIRE_VERSIONS`].
-    pub wire_versions: (u8, u8),
+    /// The wire version; the daemon passes [`WIRE_VERSION`].
+    pub wire_version: u8,
     /// A stored upper bound on the epochs of earlier incarnations. It is `None` if the state file
     /// was lost or never written.
     pub epoch_ceiling: Option<Epoch>,
@@ -206,7 +206,7 @@ impl Setup {
             config_content: Bytes::new(),
             config_agreed: true,
             keys: vec![None],
-            wire_versions: WIRE_VERSIONS,
+            wire_version: WIRE_VERSION,
             epoch_ceiling: None,
             wall_seconds: 1,
             promised_until: Instant::ZERO,

@@ -45,7 +45,7 @@ pub use cman_replicated::{
     FenceRecord, FenceRequest, FenceStep, GroupError, GroupEvent, GroupMessage, GroupName,
     GroupRequest, PortError, PortEvent, PortRequest, PortSet, Process, Session,
 };
-pub use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
+pub use cman_wire::{WIRE_VERSION, frame::ConfigFile};
 pub use found_state::{ConfigSource, FoundState, StateFile};
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup};
 pub use link_set::{LinkSet, Links};

@@ -146,7 +146,7 @@ impl Node {
             peers: setup.config.nodes().collect(),
             token: setup.config.cluster.timing.token,
             keys: setup.keys.clone(),
-            wire_versions: setup.wire_versions,
+            wire_version: setup.wire_version,
         };
         let timing = setup.config.cluster.timing;
 
@@ -447,7 +447,7 @@ fn engine_config(setup: &Setup, me: MemberId, seed: u64) -> Config {
         cluster: setup.config.cluster.clone(),
         agreed: setup.config_agreed,
         content: setup.config_content.clone(),
-        wire: setup.wire_versions,
+        wire_version: setup.wire_version,
         cluster_id: setup.cluster_id,
         // Views are numbered by epochs, which must grow across restarts. In the long run there is
         // less than one view per second, so the wall clock is ahead of all earlier epochs, even if

@@ -31,7 +31,7 @@ record!(Setup {
     config_content: Bytes,
     config_agreed: bool,
     keys: Vec<Option<u8>>,
-    wire_versions: (u8, u8),
+    wire_version: u8,
     epoch_ceiling: Option<Epoch>,
     wall_seconds: u64,
     promised_until: Instant,

@@ -23,7 +23,6 @@ struct Route {
     to: Destination,
     /// The only node that may accept the datagram, or `None` if any node may.
     receiver: Option<NodeId>,
-    wire_version: u8,
 }
 
 /// Frames that wait to be sealed, sorted by route. A vector is cheaper than a map here, because
@@ -60,8 +59,7 @@ impl Node {
     /// Adds a frame to the batch of each route that it has to take.
     pub(crate) fn enqueue_frame(&self, to: To, frame: Frame, batches: &mut Batches) {
         let lane = if frame.uses_data_lane() { Lane::Data } else { Lane::Control };
-        let wire_version = self.engine.wire_version_for(to);
-        let route = |to, receiver| Route { lane, to, receiver, wire_version };
+        let route = |to, receiver| Route { lane, to, receiver };
 
         match to {
             To::All if self.setup.config.multicast => {
@@ -104,8 +102,8 @@ impl Node {
 
     /// Seals the batches into datagrams, chooses their links, and queues them.
     pub(crate) fn seal(&mut self, batches: Batches) {
-        for (Route { lane, to, receiver, wire_version }, frames) in batches.0 {
-            let mut sealed = self.session_layer.seal_in(wire_version, to, receiver, lane, &frames);
+        for (Route { lane, to, receiver }, frames) in batches.0 {
+            let mut sealed = self.session_layer.seal(to, receiver, lane, &frames);
 
             // Datagrams travel on all links by default. Only messages may be limited to the best.
             let is_probe = matches!(to, Destination::DataPort(_));

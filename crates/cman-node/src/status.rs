@@ -82,7 +82,8 @@ impl Node {
             rejected: self.session_layer.rejected(),
             stalls: engine.stall_count(),
             patience: self.patience(now),
-            wire_version: engine.wire_version(),
+            wire_version: self.setup.wire_version,
+            other_wire_versions: engine.other_wire_versions(now),
             timing: *engine.timing(),
             token_in_use: self.token_in_use(),
         }

@@ -16,8 +16,8 @@ pub struct Config {
     pub agreed: bool,
     /// The file of that configuration, which is sent to nodes that lack it.
     pub content: Bytes,
-    /// The lowest and the highest version of the network protocol that this node supports.
-    pub wire: (u8, u8),
+    /// The version of the network protocol that this node speaks.
+    pub wire_version: u8,
     /// The cluster id from the configuration, which this node states in its announcements.
     pub cluster_id: u16,
     /// The node numbers its views above this, so that the numbers keep growing across restarts.
@@ -48,7 +48,7 @@ impl Config {
             cluster,
             agreed: true,
             content: Bytes::new(),
-            wire: (1, 1),
+            wire_version: 1,
             cluster_id: 1,
             epoch_floor: Epoch(0),
             promised_until: Instant::ZERO,

@@ -74,7 +74,6 @@ pub(crate) struct Installed {
     pub at: Instant,
     /// Since when the views have had the same nodes.
     pub members_since: Instant,
-    pub wire_version: u8,
 }
 
 /// When the engine last had any input, when it last handled a timeout, and when the next is due.
@@ -100,12 +99,7 @@ impl Engine {
             prng: Prng::new(cfg.seed),
             phase: Phase::Candidate(Candidate::new(now, timing.listen_at_start())),
             view: None,
-            installed: Installed {
-                count: 0,
-                at: now,
-                members_since: now,
-                wire_version: cfg.wire.1,
-            },
+            installed: Installed { count: 0, at: now, members_since: now },
             ballots: BallotState::default(),
             votes: VotesState::new(cfg.promised_until, cfg.rules.clone()),
             durable: DurableState::new(cfg.epoch_floor, cfg.vote_state.clone(), cfg.abstains),
@@ -192,12 +186,6 @@ impl Engine {
     #[must_use]
     pub const fn removed_nodes(&self) -> &NodeSet {
         &self.votes.agreement.vote_state.removed
-    }
-
-    /// The wire version of the view.
-    #[must_use]
-    pub const fn wire_version(&self) -> u8 {
-        self.installed.wire_version
     }
 
     /// How often this node was kept from running for longer than a heartbeat interval.

@@ -66,7 +66,7 @@
 //! | `state` | the parts of the engine's state, each with the logic that needs no other part |
 //! | [`engine`] | [`engine::Engine`]: the state as a whole, read access, shared functions |
 //! | `vote_state` | how votes are counted, and what is stored about that |
-//! | `wire_versions` | which wire version a view and a datagram use when releases are mixed |
+//! | `wire_versions` | which side gives way when nodes have different wire versions |
 //! | `detector` | failure detection: heartbeats, relays around broken paths, and the lease |
 //! | `admission` | how nodes join: hellos, probes, join requests and rejections |
 //! | `view_change` | the steps of a ballot: propose, flush, recover and install |

@@ -25,8 +25,6 @@ pub(crate) fn started(now: Instant, number: u32, nodes: u32) -> Engine {
 pub(crate) fn proposal(engine: &Engine, epoch: u64, last: u32) -> Propose {
     Propose {
         ballot: ViewId { epoch: Epoch(epoch), coordinator: member(1).id },
-        wire_version: 1,
-        wire_max: [(1, (1..=last).map(|number| member(number).id.node).collect())].into(),
         config: engine.cfg.id,
         quorate: false,
         members: (1..=last).map(member).collect(),

@@ -1,124 +1,102 @@
-//! Chooses the version of the protocol when nodes run different releases.
+//! Keeps nodes with different wire versions from both acting.
 //!
-//! Each release supports a range of *wire versions*. Suppose that n1 supports 1 to 2 during a
-//! rolling upgrade, and n2 only 1. A view with both uses version 1, and the first view without the
-//! old n2 uses version 2. Nodes whose ranges do not overlap are never in one view.
+//! The *wire version* defines the frames between nodes, and what nodes do with them. Nodes with
+//! different versions are never in one view, but they can read each other's announcements
+//! (*hellos*) and rejections.
 //!
-//! A node learns the range of another from its announcements (*hellos*), from its answers to
-//! probes, and from each proposed view (*ballot*).
+//! Suppose that an operator upgrades n1, n2 and n3 one after the other. While n2 and n3 have quorum,
+//! the upgraded n1 *gives way*: it proposes no view and gives no lease. Once n2 is upgraded too, n1
+//! and n2 are a majority, and would fence n3, although n3 only waits for its upgrade. So they go on
+//! giving way until n3 has been stopped.
 
-use cman_types::{Instant, Member, MemberId, NodeSet};
-use cman_wire::frame::{Hello, Propose};
-use std::collections::BTreeMap;
+use cman_types::{Instant, NodeId};
+use cman_wire::frame::{Hello, Reject, RejectReason};
+use core::time::Duration;
 
-use crate::{
-    engine::Engine,
-    event::To,
-    state::{config_conflicts::WINDOWS_MAX, phase::Phase},
-};
+use crate::{engine::Engine, state::config_conflicts::WINDOWS_MAX};
+
+/// The last sign of a node with another wire version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct OtherVersion {
+    version: u8,
+    at: Instant,
+}
 
 impl Engine {
-    /// Returns the version for a frame to this destination. It is the highest that this node's
-    /// view, the ballot in progress and the receiver all support.
-    #[must_use]
-    pub fn wire_version_for(&self, to: To) -> u8 {
-        let of_view = self.view.as_ref().map(|_| self.installed.wire_version);
-        let of_ballot = match &self.phase {
-            // The keys are the members' highest versions, in ascending order.
-            Phase::Frozen(frozen) => frozen.propose().wire_max.keys().next().copied(),
-            _ => None,
-        };
-        let of_receiver = match to {
-            To::Member(id) => Some(self.wire_max_of(&id)),
-            To::All | To::Peer(_) => None,
-        };
-
-        let (lowest, highest) = self.cfg.wire;
-        let common = [of_view, of_ballot, of_receiver].into_iter().flatten().min();
-        // If nothing is known, the lowest version is the most likely to be understood.
-        common.unwrap_or(lowest).clamp(lowest, highest)
+    pub(crate) const fn shares_wire_version(&self, hello: &Hello) -> bool {
+        hello.wire_max == self.cfg.wire_version
     }
 
-    /// Returns the highest version that a daemon supports. If that is unknown, it assumes this
-    /// node's lowest version, which is the most likely to be understood.
-    fn wire_max_of(&self, id: &MemberId) -> u8 {
-        let (lowest, highest) = self.cfg.wire;
-        if *id == self.me() {
-            return highest;
+    /// Records the version in a hello, and gives way to its sender if necessary.
+    pub(crate) fn record_wire_version(&mut self, now: Instant, from: NodeId, hello: &Hello) {
+        if self.shares_wire_version(hello) {
+            self.admission.other_versions.remove(&from);
+            return;
         }
-        self.admission.wire_max.get(id).copied().unwrap_or(lowest)
+        self.record_other_version(now, from, hello.wire_max);
+
+        let must_give_way = if self.is_quorate(now) {
+            // If the configurations differ too, the rule for that case decides which of the two
+            // quorums ends.
+            hello.quorate && !self.conflicts_with(hello)
+        } else {
+            // With `two_node`, each node could gain quorum alone, and both would then act for ever.
+            let may_gain_quorum = hello.quorate || self.cfg.rules.two_node;
+            // A daemon that has never had quorum is not waited for. Otherwise a machine that has
+            // missed the upgrade would keep the cluster down after each power failure.
+            let awaits_upgrade = hello.wire_max < self.cfg.wire_version && hello.had_quorum;
+            may_gain_quorum || awaits_upgrade
+        };
+        if must_give_way {
+            self.give_way(now);
+        }
     }
 
-    /// Records that a daemon supports `version`. The record never falls, because a ballot may
-    /// understate the version of a member about which its proposer knew too little.
-    pub(crate) fn learn_wire_max(&mut self, id: MemberId, version: u8) {
-        let (lowest, _) = self.cfg.wire;
-        let known = self.admission.wire_max.entry(id).or_insert(lowest);
-        *known = version.max(*known);
+    /// A rejection for the wire version may be the only sign of the other side's quorum, because it
+    /// answers a hello at once, and arrives even without multicast.
+    pub(crate) fn record_wire_rejection(&mut self, now: Instant, from: NodeId, reject: &Reject) {
+        if reject.reason != RejectReason::WireVersion {
+            return;
+        }
+        self.record_other_version(now, from, u8::try_from(reject.ours).unwrap_or(u8::MAX));
+        if reject.quorate && !self.is_quorate(now) {
+            self.give_way(now);
+        }
     }
 
-    /// Records the versions of a ballot's members. This node may have to propose the next view, and
-    /// members send no hellos from which it could learn their versions.
-    pub(crate) fn learn_wire_versions(&mut self, propose: &Propose) {
-        for member in &propose.members {
-            let group = propose.wire_max.iter().find(|(_, nodes)| nodes.contains(member.id.node));
-            if let Some((&version, _)) = group {
-                self.learn_wire_max(member.id, version);
+    fn record_other_version(&mut self, now: Instant, node: NodeId, version: u8) {
+        if self.cfg.is_configured(node) {
+            self.admission.other_versions.insert(node, OtherVersion { version, at: now });
+        }
+    }
+
+    fn give_way(&mut self, now: Instant) {
+        self.admission.gives_way_until = now + self.hello_effect_max();
+    }
+
+    /// For how long a hello can have any effect.
+    fn hello_effect_max(&self) -> Duration {
+        self.hello_window() * WINDOWS_MAX
+    }
+
+    /// Whether this node gives way at present to nodes with another wire version.
+    pub(crate) fn yields_to_other_version(&self, now: Instant) -> bool {
+        now < self.admission.gives_way_until
+    }
+
+    /// The nodes that have another wire version, each with its version.
+    ///
+    /// Without quorum, these are the nodes that are still heard, because only they can be the cause.
+    /// With quorum, a node is listed until it has been upgraded, even if it has ended meanwhile.
+    #[must_use]
+    pub fn other_wire_versions(&self, now: Instant) -> Vec<(NodeId, u8)> {
+        let mut listed = Vec::new();
+        for (&node, other) in &self.admission.other_versions {
+            let is_heard = now.since(other.at) < self.hello_effect_max();
+            if self.cfg.is_configured(node) && (is_heard || self.is_quorate(now)) {
+                listed.push((node, other.version));
             }
         }
-    }
-
-    /// Groups the members of a ballot by the highest version that they support.
-    pub(crate) fn by_wire_max(&self, members: &[Member]) -> BTreeMap<u8, NodeSet> {
-        let mut versions: BTreeMap<u8, NodeSet> = BTreeMap::new();
-        for member in members {
-            versions.entry(self.wire_max_of(&member.id)).or_default().insert(member.id.node);
-        }
-        versions
-    }
-
-    /// Returns the version for a new view: the highest that all remaining members support.
-    pub(crate) fn common_wire_version(&self, members: &[Member], departing: &NodeSet) -> u8 {
-        let staying = members.iter().filter(|member| !departing.contains(member.id.node));
-        let (_, highest) = self.cfg.wire;
-        staying.map(|member| self.wire_max_of(&member.id)).fold(highest, u8::min)
-    }
-
-    /// Whether this node can take part in a ballot. If it leaves with that ballot, it never uses
-    /// the new view, and need not support its version.
-    pub(crate) fn supports_version_of(&self, propose: &Propose) -> bool {
-        let (lowest, highest) = self.cfg.wire;
-        (lowest..=highest).contains(&propose.wire_version)
-            || propose.departing.contains(self.me().node)
-    }
-
-    /// Whether the sender of a hello has a version in common with this node.
-    pub(crate) const fn shares_wire_version(&self, hello: &Hello) -> bool {
-        let (lowest, highest) = self.cfg.wire;
-        hello.wire_min <= highest && hello.wire_max >= lowest
-    }
-
-    /// Records the versions in a hello.
-    ///
-    /// Two nodes without a common version never merge. With the option `two_node`, for example,
-    /// each could have quorum alone, and they would then both act for ever. So one side has to
-    /// *give way*: it proposes no view and gives no lease. The other node may run an earlier
-    /// release, which never gives way, so this node does. If the configurations differ too,
-    /// the rule for conflicting configurations decides instead.
-    pub(crate) fn record_wire_versions(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        if self.shares_wire_version(hello) {
-            return self.learn_wire_max(from, hello.wire_max);
-        }
-
-        let may_gain_quorum_alone = self.cfg.rules.two_node && !self.is_quorate(now);
-        if (hello.quorate || may_gain_quorum_alone) && !self.conflicts_with(hello) {
-            // Give way for as long as any hello can have an effect. Each further one renews that.
-            self.admission.other_release_until = now + self.hello_window() * WINDOWS_MAX;
-        }
-    }
-
-    /// Whether this node gives way at present to nodes without a common version.
-    pub(crate) fn yields_to_other_release(&self, now: Instant) -> bool {
-        now < self.admission.other_release_until
+        listed
     }
 }

@@ -43,6 +43,12 @@ impl Facts<'_> {
         is_alone && self.reports(ProblemCode::WrongKey, self.status.node)
     }
 
+    /// Whether this node has no quorum, and hears a node with an incompatible release.
+    pub(crate) fn waits_for_upgrade(&self) -> bool {
+        let mut alarms = self.diagnosis.problems.iter();
+        !self.status.quorum.quorate && alarms.any(|alarm| alarm.code == ProblemCode::WireVersion)
+    }
+
     /// Whether a service keeps running although a check fails, or its interface has a problem.
     #[must_use]
     pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {

@@ -81,6 +81,10 @@ fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
 
 /// Why this node has quorum or not, as a clause.
 pub(crate) fn why<'a>(facts: &Facts<'a>) -> &'a str {
+    if facts.waits_for_upgrade() {
+        return "the nodes run incompatible releases of cman; upgrade the remaining nodes, and \
+                restart cman there";
+    }
     match (facts.status.quorum.why.as_str(), facts.status.state) {
         ("", State::Joining) => "this node is looking for the others",
         ("", _) => "no reason is known",
@@ -98,6 +102,12 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
         Finding::with_promise(problem, outlook, promise("Quorum will return", outlook))
     };
+
+    // The other nodes are running, so `confirm-off` would be wrong.
+    if facts.waits_for_upgrade() {
+        let problem = Problem::new(ProblemCode::NoQuorum, why(facts)).on(own);
+        return Some(Finding::needing_attention(problem));
+    }
 
     // The usual advice is `confirm-off`, with which the operator declares that the absent nodes are
     // off. That does not help while this node is only waiting for a vote to count.

@@ -207,6 +207,9 @@ impl<'a> Verdict<'a> {
         if absent.is_empty() {
             return format!("{own} cannot run services.");
         }
+        if self.facts.waits_for_upgrade() {
+            return format!("{own} cannot run services until all nodes have been upgraded.");
+        }
         if self.facts.has_other_key() {
             return format!(
                 "{own} cannot run services, because another node uses a different key."

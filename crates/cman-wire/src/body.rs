@@ -11,12 +11,12 @@ use crate::{
     error::WireError,
     field::{Field, Item},
     frame::{
-        Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile,
-        Configuration, ConfigurationReply, Data, Echo, FlushReply, Heartbeat, HeartbeatReply,
-        Hello, HelloKind, Holdings, Install, InstallPending, Kill, Leave, MembershipReason, Nack,
-        NackReason, OrderRecord, Plan, Probe, ProbeAck, Propose, RecoveryPlan, RecoveryStatus,
-        Reject, RejectReason, Relay, RelayOffer, RelayRequest, RepairRequest, Run, Sequence,
-        Stopped, ViewEnd, ViewSuperseded,
+        Ack, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
+        ConfigurationReply, Data, Echo, FlushReply, Heartbeat, HeartbeatReply, Hello, HelloKind,
+        Holdings, Install, InstallPending, Kill, Leave, MembershipReason, Nack, NackReason,
+        OrderRecord, Plan, Probe, ProbeAck, Propose, RecoveryPlan, RecoveryStatus, Reject,
+        RejectReason, Relay, RelayOffer, RelayRequest, RepairRequest, Run, Sequence, Stopped,
+        ViewEnd, ViewSuperseded,
     },
     reader::Reader,
     record,
@@ -27,7 +27,6 @@ use cman_types::{
     VoteState, VoteVersion, limits::NODES_MAX, vote_state::MAJORITIES_MAX,
 };
 use core::{net::SocketAddr, time::Duration};
-use std::collections::BTreeMap;
 
 /// The limit for lists that describe ranges of `Data` frames ("units").
 const UNITS_MAX: usize = 1 << 17;
@@ -83,11 +82,11 @@ record!(Hello {
     quorate: bool,
     dirty: bool,
     had_quorum: bool,
-    config_agreed: Appended<bool>,
-    grants_after: Appended<Duration>,
+    config_agreed: bool,
+    grants_after: Duration,
 });
 record!(Probe { nonce: u64, epoch_seen: Epoch, want_members: bool });
-record!(ProbeAck { nonce: u64, epoch_seen: Epoch, view: Option<View>, wire_max: Appended<u8> });
+record!(ProbeAck { nonce: u64, epoch_seen: Epoch, view: Option<View> });
 choice!(RejectReason {
     0 = DuplicateNode,
     1 = NotConfigured,
@@ -133,8 +132,6 @@ record!(Change {
 });
 record!(Propose {
     ballot: ViewId,
-    wire_version: u8,
-    wire_max: BTreeMap<u8, NodeSet>,
     config: ConfigId,
     quorate: bool,
     members: Vec<Member>,
@@ -221,20 +218,6 @@ record!(Data { view: ViewId, sender: u16, unit: u64, payload: Bytes });
 record!(Sequence { view: ViewId, first: u64, runs: Vec<Run>, stable: u64, flow_limit: u64 });
 record!(RepairRequest { view: ViewId, units: Vec<(u16, u64, u64)>, records: Option<(u64, u64)> });
 record!(Ack { view: ViewId, held: u64, sent: u64 });
-
-/// A field that was added to the end of a frame. An older release ends the body before it, and it
-/// then gets its default value.
-impl<'a, T: Field<'a> + Default> Field<'a> for Appended<T> {
-    const SIZE_MIN: usize = 0;
-
-    fn write(&self, out: &mut Vec<u8>) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
-        if input.rest().is_empty() { Ok(Self::default()) } else { T::read(input).map(Self) }
-    }
-}
 
 /// A relay wraps another frame for forwarding. The origin and the target are followed by the kind
 /// and the body of the inner frame. That frame needs no length, because it extends to the end of

@@ -5,7 +5,7 @@
 //! sent in parts: see [`crate::parts`].
 //!
 //! The header of a datagram names the *wire version*, which defines the layout of the bodies. A
-//! node skips the frames of a version that it does not support, except for *greetings*: the frames
+//! node skips the frames of any other version than its own, except for *greetings*: the frames
 //! that nodes exchange before they know each other's versions. A later version may only append
 //! fields to a greeting, so every release can read it.
 
@@ -25,12 +25,9 @@ use crate::{
     reader::Reader,
 };
 
-/// The wire version that this module writes, and the highest that it reads.
-pub const WIRE_VERSION: u8 = 12;
-
-/// The lowest and the highest wire version that this release supports. The lowest is that of
-/// release 0.2.0, with which every later release must be able to form a cluster.
-pub const WIRE_VERSIONS: (u8, u8) = (12, WIRE_VERSION);
+/// The wire version, which defines the bodies of all frames and what nodes do with them. Only nodes
+/// with the same version form a cluster.
+pub const WIRE_VERSION: u8 = 13;
 
 /// The size in bytes of an encoded [`Data`] frame without its payload.
 pub const DATA_HEAD: usize = FRAME_HEAD + <Data as Field<'_>>::SIZE_MIN;
@@ -140,11 +137,10 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Creates a decoder for frames of `wire_version`, at a receiver that supports the versions
-    /// from `lowest` to `highest`.
+    /// Creates a decoder for frames of `wire_version`, at a receiver that has `own_version`.
     #[must_use]
-    pub const fn new((lowest, highest): (u8, u8), wire_version: u8) -> Self {
-        Self { is_supported: lowest <= wire_version && wire_version <= highest }
+    pub const fn new(own_version: u8, wire_version: u8) -> Self {
+        Self { is_supported: wire_version == own_version }
     }
 
     /// Decodes the decrypted content of a datagram. Frames of an unknown kind or an unsupported
@@ -195,13 +191,13 @@ impl Decoder {
     }
 }
 
-/// Calls [`Decoder::datagram`] for a receiver that supports the versions of this release.
+/// Calls [`Decoder::datagram`] for a receiver that has [`WIRE_VERSION`].
 pub fn decode(wire_version: u8, bytes: &[u8]) -> Result<Decoded<'_>, WireError> {
-    Decoder::new(WIRE_VERSIONS, wire_version).datagram(bytes)
+    Decoder::new(WIRE_VERSION, wire_version).datagram(bytes)
 }
 
-/// Calls [`Decoder::frame`] for a receiver that supports the versions of this release. It is meant
+/// Calls [`Decoder::frame`] for a receiver that has [`WIRE_VERSION`]. It is meant
 /// for a body that has been reassembled from parts.
 pub fn decode_long(wire_version: u8, kind: u8, body: &[u8]) -> Result<Option<Frame>, WireError> {
-    Decoder::new(WIRE_VERSIONS, wire_version).frame(kind, body)
+    Decoder::new(WIRE_VERSION, wire_version).frame(kind, body)
 }

@@ -63,8 +63,7 @@ impl Field<'_> for DataProbe {
     fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let nonce = u64::read(input)?;
         let is_reply = bool::read(input)?;
-        // A probe of wire version 1 ends here, without a reply size.
-        let reply_size = if input.rest().is_empty() { 0 } else { u16::read(input)? };
+        let reply_size = u16::read(input)?;
 
         let padding = input.take(input.rest().len())?;
         let padding = u16::try_from(padding.len()).unwrap_or(u16::MAX);
@@ -94,14 +93,5 @@ mod tests {
             let decoded = codec::decode(codec::WIRE_VERSION, &bytes).unwrap();
             assert_eq!(decoded.frames, [Frame::DataProbe(probe)]);
         }
-    }
-
-    #[test]
-    fn a_probe_of_the_first_wire_version_is_read() {
-        // Kind 29, a body of 9 bytes, the nonce 5, and the flag `is_reply`.
-        let bytes = [29, 0, 9, 0, 0, 0, 0, 0, 0, 0, 5, 1];
-        let probe = DataProbe { is_reply: true, ..DataProbe::new(5, 0) };
-        let wire_version = 1;
-        assert_eq!(codec::decode(wire_version, &bytes).unwrap().frames, [Frame::DataProbe(probe)]);
     }
 }

@@ -13,7 +13,6 @@ use cman_types::{
     VoteVersion,
 };
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 pub use crate::reasons::{MembershipReason, NackReason, RejectReason};
 
@@ -369,9 +368,10 @@ pub enum HelloKind {
 pub struct Hello {
     /// The sender's role.
     pub kind: HelloKind,
-    /// The lowest wire version that the sender supports.
+    /// The sender's wire version.
     pub wire_min: u8,
-    /// The highest wire version that the sender supports.
+    /// The same version again. The layout of a greeting never changes, and has room for a
+    /// range.
     pub wire_max: u8,
     /// The cluster id in the sender's configuration.
     pub cluster_id: u16,
@@ -401,16 +401,11 @@ pub struct Hello {
     /// Whether the sender or its view has ever been part of a quorum (R-80m).
     pub had_quorum: bool,
     /// Whether a cluster has switched to the sender's configuration, or had quorum with it.
-    pub config_agreed: Appended<bool>,
+    pub config_agreed: bool,
     /// How long the sender must still wait before it gives grants. After a restart it has forgotten
     /// the grants of its previous incarnation, so these must expire first.
-    pub grants_after: Appended<Duration>,
+    pub grants_after: Duration,
 }
-
-/// A field that was added to the end of a frame. If the sender is an older release that does not
-/// write the field, it is read as the default value.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Appended<T>(pub T);
 
 /// Checks that a node can be reached in both directions, before the sender proposes a view with it
 ///
@@ -433,8 +428,6 @@ pub struct ProbeAck {
     pub epoch_seen: Epoch,
     /// The view that the sender coordinates, if the probe requested it.
     pub view: Option<View>,
-    /// The highest wire version that the sender supports.
-    pub wire_max: Appended<u8>,
 }
 
 /// Checks that datagrams of a given size reach the data port of a node. The reply is a
@@ -500,11 +493,6 @@ pub struct Change {
 pub struct Propose {
     /// The id of the ballot, which the view keeps when it is installed.
     pub ballot: ViewId,
-    /// The wire version of the new view, which is the highest that all its members support.
-    /// Departing members do not count.
-    pub wire_version: u8,
-    /// The proposed members, grouped by the highest wire version that they support.
-    pub wire_max: BTreeMap<u8, NodeSet>,
     /// The proposer's configuration, which all members have (CF-08).
     pub config: ConfigId,
     /// Whether the proposer has quorum.

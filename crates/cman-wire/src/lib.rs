@@ -38,7 +38,7 @@ pub mod tagged;
 mod tests;
 mod values;
 
-pub use codec::{DATA_HEAD, Decoded, Decoder, WIRE_VERSION, WIRE_VERSIONS};
+pub use codec::{DATA_HEAD, Decoded, Decoder, WIRE_VERSION};
 pub use data_probe::FULL_SIZE;
 pub use error::WireError;
 pub use field::Field;

@@ -144,7 +144,7 @@ pub fn session_layer(mut bytes: &[u8]) {
         peers: (1..=4).filter_map(NodeId::new).collect(),
         token: Duration::from_secs(1),
         keys: vec![None],
-        wire_versions: cman_wire::WIRE_VERSIONS,
+        wire_version: WIRE_VERSION,
     };
     // The challenges are seeded by a hash of the input, so the fuzzer cannot learn to answer them.
     let seed = bytes.iter().fold(1, |seed: u64, byte| {

@@ -4,7 +4,7 @@
 //! Most runs fill in the fields of a [`Cluster`] directly. Others derive them from a real
 //! `cluster.conf` (see [`crate::conf`]), and then the nodes get their settings from that file.
 
-use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
+use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSION};
 use cman_replicated::locks::{LockName, StopTime};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState, hash::fnv_1a,
@@ -297,7 +297,7 @@ impl Cluster {
             // Any number will do, as long as all nodes have the same.
             cluster_id: 7,
             config: self.node_config(me, keys.first().copied().flatten()),
-            wire_versions: WIRE_VERSIONS,
+            wire_version: WIRE_VERSION,
             epoch_ceiling: start.epoch_ceiling,
             wall_seconds: start.wall_seconds,
             promised_until: start.promised_until,

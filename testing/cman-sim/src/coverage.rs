@@ -86,7 +86,6 @@ coverage_points! {
     ClockBack, 30, "starts with the wall clock stepped back";
     LostAndBack, 10, "starts with the state lost and the clock stepped back";
     SameIncarnation, 2, "starts with an incarnation that was used before";
-    OtherReleases, 100, "starts after an upgrade or a step back";
     FastRestarts, 50, "restarts faster than a heartbeat";
     DiskFaults, 100, "disks slow or failing";
     MulticastDead, 100, "multicast blocked while unicast works";

@@ -160,7 +160,7 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
         return content;
     };
     content.sender = Some(header.sender);
-    // Nodes of all simulated releases encode frames alike, so one version decodes them all.
+    // Simulated nodes encode frames alike in all wire versions, so one version decodes them all.
     let Ok(decoded) = codec::decode(WIRE_VERSION, plain) else {
         return content;
     };

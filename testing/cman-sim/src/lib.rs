@@ -13,7 +13,6 @@
 //! | [`history`], [`checkers`] | past events, and the invariants |
 //! | [`faults`], [`triggers`] | faults drawn at random, and faults at certain frames |
 //! | [`bottlenecks`] | slow links and slow readers in random runs |
-//! | [`releases`] | hosts with different wire versions |
 //! | `fencing` | machines that fence lost nodes by themselves |
 //! | `locks` | keepers of locks on such machines |
 //! | `deployment`, [`conf`] | runs with a real `cluster.conf`, its services, and an operator |
@@ -54,7 +53,6 @@ pub mod permanent_faults;
 pub mod queue;
 pub mod quorum_device;
 pub mod random_run;
-pub mod releases;
 pub mod replay;
 pub mod runner;
 pub mod scale;

@@ -32,7 +32,6 @@ use crate::{
     host::StopReason,
     network::Quality,
     quorum_device,
-    releases::Releases,
     scenarios::helpers::{all_have_quorum, coordinator, others, until, wait_together},
     schedules::{self, Schedule},
     violation::{Check, Violation},
@@ -347,7 +346,6 @@ pub fn run(run_options: &RunOptions) -> Outcome {
     let options = draw_options(&mut prng, run_options, &cluster);
 
     let mut world = World::new(cluster, options);
-    world.releases = Releases::draw(run_options.seed);
     if world.cluster().timing().follows_tolerance() {
         world.coverage.count_one(CoveragePoint::Tolerances);
     }

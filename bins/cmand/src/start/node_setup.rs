@@ -13,7 +13,7 @@ use cman_io::{
     memory_file::{self, MEMORY_FILE},
 };
 use cman_ipc::paths::SERVICES_DIR;
-use cman_node::{Setup, Timing, WIRE_VERSIONS};
+use cman_node::{Setup, Timing, WIRE_VERSION};
 use cman_node_config::node_config;
 use cman_replicated::fencing::author_of_memory;
 use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
@@ -58,7 +58,7 @@ pub(crate) fn setup(
         cluster_name: config.cluster_name.clone(),
         cluster_id: config.cluster_id,
         config: node_config(&parsed, id, current_key, own_node.id, own_address.ip()),
-        wire_versions: WIRE_VERSIONS,
+        wire_version: WIRE_VERSION,
         keys: key_ids,
         // An upper bound of the membership numbers that former daemons have used. 0 means that none
         // is stored.

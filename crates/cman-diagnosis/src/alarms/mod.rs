@@ -20,6 +20,7 @@ pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { at, wall, config, status, ref machine, .. } = *seen;
     let of_machine = machine.problems.iter().cloned();
     (machine.overlaps.iter().cloned())
+        .chain(other_wire_versions(seen))
         .chain(votes::alarms(at, status, config))
         .chain(seen.long_waits().alarms(config))
         .chain(of_machine)
@@ -39,4 +40,24 @@ fn withdrawal(seen: &Observations<'_>, node: NodeId, why: &str) -> Option<Proble
     let verb = if is_member { "is leaving" } else { "has left" };
     let text = format!("{name} {verb} the cluster because {why}");
     Some(Problem::new(ProblemCode::NodeWithdrew, text).on(node))
+}
+
+/// An alarm for each node whose release cannot form a cluster with this one (R-243).
+fn other_wire_versions(seen: &Observations<'_>) -> Vec<Problem> {
+    let own = seen.status.wire_version;
+    let problem = |&(node, version): &(NodeId, u8)| {
+        let name = seen.config.node_name(node);
+        let (age, remedy) = if version < own {
+            ("an older", "on every node that still runs the older one")
+        } else {
+            ("a newer", "here, and on every other node that still runs the older one")
+        };
+        let text = format!(
+            "{name} runs {age} release of cman, which cannot form a cluster with this one (wire \
+             version {version} there, {own} here). Install the newer release and restart cman \
+             {remedy}. The nodes then join by themselves"
+        );
+        Problem::new(ProblemCode::WireVersion, text).on(node)
+    };
+    seen.status.other_wire_versions.iter().map(problem).collect()
 }

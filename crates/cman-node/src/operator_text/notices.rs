@@ -162,9 +162,9 @@ pub(crate) fn rejection(
              receives the cluster's; if it cannot use it, its log says why"
         ),
         RejectReason::WireVersion => format!(
-            "{subject}: {rejected} supports wire versions up to {theirs}, {by} up to {ours}, \
-             and they have none in common; stop all nodes of the older release once, upgrade \
-             them, and start them again"
+            "{subject}: their releases of cman cannot form a cluster ({rejected} has wire version \
+             {theirs}, {by} has {ours}); install the newer release on all nodes, stop cman on \
+             those that still run the older one, and start it there again"
         ),
         RejectReason::Other(number) => format!(
             "{subject} for reason {number} of a later release; see the log of {by}, or \

@@ -169,8 +169,10 @@ pub struct Status {
     pub stalls: u64,
     /// How long an outage this node would tolerate at present, and which waits are running.
     pub patience: crate::Patience,
-    /// Wire version of the view.
+    /// The wire version of this node.
     pub wire_version: u8,
+    /// The nodes that cannot join because they have another wire version, each with its version.
+    pub other_wire_versions: Vec<(NodeId, u8)>,
     /// The timers in force.
     pub timing: cman_quorum::Timing,
     /// The token timeout, after which a silent member counts as dead. If the node may switch to a

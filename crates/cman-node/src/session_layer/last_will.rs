@@ -20,7 +20,7 @@ impl SessionLayer {
     /// Seals the last will of this incarnation with the current key of the cluster.
     pub fn last_will(&self) -> Vec<u8> {
         let header = Header {
-            wire_version: self.wire_versions.0,
+            wire_version: self.wire_version,
             lane: LANE,
             key: self.keys.current(),
             cluster: self.cluster_hash,

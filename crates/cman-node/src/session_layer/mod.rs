@@ -73,8 +73,8 @@ pub struct SessionLayerConfig {
     pub token: Duration,
     /// The ids of the accepted keys, with `None` for no encryption. This node seals with the first.
     pub keys: Vec<Option<u8>>,
-    /// The lowest and the highest wire version of this node.
-    pub wire_versions: (u8, u8),
+    /// The wire version of this node.
+    pub wire_version: u8,
 }
 
 /// A frame that has passed all checks of the session layer.
@@ -95,7 +95,7 @@ pub struct SessionLayer {
     me: MemberId,
     cluster_hash: u64,
     timing: Timing,
-    wire_versions: (u8, u8),
+    wire_version: u8,
     cipher: Box<dyn Cipher>,
     keys: Keys,
     prng: Prng,
@@ -146,7 +146,7 @@ impl SessionLayer {
             me: setup.me,
             cluster_hash,
             timing: Timing::new(setup.token),
-            wire_versions: setup.wire_versions,
+            wire_version: setup.wire_version,
             cipher,
             keys,
             prng,
@@ -236,22 +236,10 @@ impl SessionLayer {
         self.unknown_senders.poll_notice(now)
     }
 
-    /// Seals frames in the lowest wire version, for receivers whose versions are unknown.
-    pub fn seal(
-        &mut self,
-        to: Destination,
-        receiver: Option<NodeId>,
-        lane: Lane,
-        frames: &[Frame],
-    ) -> Vec<Transmit> {
-        self.seal_in(self.wire_versions.0, to, receiver, lane, frames)
-    }
-
     /// Seals frames into datagrams, in the given order. If there is a `receiver`, all other
     /// nodes refuse them.
-    pub fn seal_in(
+    pub fn seal(
         &mut self,
-        wire_version: u8,
         to: Destination,
         receiver: Option<NodeId>,
         lane: Lane,
@@ -267,7 +255,7 @@ impl SessionLayer {
         outgoing.set_key(key, self.cipher.as_ref());
 
         let mut datagrams = Vec::with_capacity(1);
-        outgoing.seal(wire_version, receiver, frames, |bytes| {
+        outgoing.seal(self.wire_version, receiver, frames, |bytes| {
             datagrams.push(Transmit { to, lane, links: LinkSet::ALL, bytes });
         });
         datagrams
@@ -464,7 +452,7 @@ impl SessionLayer {
         };
         self.keys.on_received(sender.node, header.key);
 
-        let decoder = Decoder::new(self.wire_versions, header.wire_version);
+        let decoder = Decoder::new(self.wire_version, header.wire_version);
         let decoded = decoder.datagram(plain).map_err(|_| DropReason::Malformed)?;
         // On a link that does not pass multicasts, the sender sends unicast copies of them. These
         // name no receiver, and count as multicasts.

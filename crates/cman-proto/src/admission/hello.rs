@@ -8,8 +8,8 @@
 //! Hellos also reveal nodes with a *conflicting* configuration, which is any other than this
 //! node's. The two sides may count votes differently, and could both reach quorum. To prevent that,
 //! they must know of each other, so some extra hellos are sent for this purpose alone. A
-//! node is *compatible* if it has the same configuration, and also a protocol version in common
-//! with this node.
+//! node is *compatible* if it has the same configuration, and also the same wire version as
+//! this node.
 //!
 //! The *hub* is the node that sends a view's heartbeats: the coordinator, or a *deputy* that stands
 //! in for it. An *incarnation* is one run of a node's daemon.
@@ -17,7 +17,7 @@
 use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
 use cman_wire::{
     Frame,
-    frame::{Appended, Hello, HelloKind, MembershipReason, Relay},
+    frame::{Hello, HelloKind, MembershipReason, Relay},
 };
 use core::time::Duration;
 use tracing::debug;
@@ -65,8 +65,8 @@ impl Engine {
 
         Hello {
             kind,
-            wire_min: self.cfg.wire.0,
-            wire_max: self.cfg.wire.1,
+            wire_min: self.cfg.wire_version,
+            wire_max: self.cfg.wire_version,
             cluster_id: self.cfg.cluster_id,
             config: self.cfg.id,
             epoch_seen: self.durable.epoch_seen,
@@ -80,8 +80,8 @@ impl Engine {
             quorate: self.is_quorate(now),
             dirty: is_dirty,
             had_quorum: self.votes.agreement.had_quorum,
-            config_agreed: Appended(self.cfg.agreed),
-            grants_after: Appended(self.votes.lease.wait_until().since(now)),
+            config_agreed: self.cfg.agreed,
+            grants_after: self.votes.lease.wait_until().since(now),
         }
     }
 
@@ -186,7 +186,7 @@ impl Engine {
 
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
-        self.record_wire_versions(now, from, &hello);
+        self.record_wire_version(now, from.node, &hello);
 
         // An ordinary member sends a hello only to make a conflict known. It neither looks for a
         // view nor offers one.

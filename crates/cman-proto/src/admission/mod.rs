@@ -28,8 +28,8 @@
 //!
 //! 1. A node that is not a member yet is proposed only after it has answered a probe. So a node
 //!    with a one-way path cannot hold up the others in a view change.
-//! 2. The members of a proposed view have the same configuration, and a protocol version in common
-//!
+//! 2. The members of a proposed view have the same configuration, and the same wire version
+//!
 //! 3. A rejection makes a node exit only if its sender has quorum, or if another running node has
 //!    the same id.
 //! 4. Two partitions whose programs both hold state never merge (INV-STATE).

@@ -11,7 +11,7 @@
 use cman_types::{Instant, MemberId, NodeId};
 use cman_wire::{
     FULL_SIZE, Frame,
-    frame::{Appended, DataProbe, Probe, ProbeAck},
+    frame::{DataProbe, Probe, ProbeAck},
 };
 use std::collections::BTreeSet;
 
@@ -50,12 +50,7 @@ impl Engine {
         }
 
         let view = if probe.want_members && self.coordinates() { self.view.clone() } else { None };
-        let ack = ProbeAck {
-            nonce: probe.nonce,
-            epoch_seen: self.durable.epoch_seen,
-            view,
-            wire_max: Appended(self.cfg.wire.1),
-        };
+        let ack = ProbeAck { nonce: probe.nonce, epoch_seen: self.durable.epoch_seen, view };
         self.send(from, Frame::ProbeAck(ack));
     }
 
@@ -68,7 +63,6 @@ impl Engine {
 
     pub(crate) fn on_probe_ack(&mut self, now: Instant, from: MemberId, ack: &ProbeAck) {
         self.observe_epoch(ack.epoch_seen);
-        self.learn_wire_max(from, ack.wire_max.0);
 
         if let Some(mut view) = ack.view.clone() {
             // The other view may still contain nodes that were deleted from the configuration. This

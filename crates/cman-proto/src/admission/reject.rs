@@ -2,7 +2,7 @@
 //! R-80m).
 //!
 //! Nodes announce themselves with *hellos*. A coordinator answers a hello with a rejection if, for
-//! example, the sender has another configuration or no common protocol (*wire*) version. Depending
+//! example, the sender has another configuration or another protocol (*wire*) version. Depending
 //! on the reason, and on who has quorum, the rejected node ignores that, waits, or exits. A node
 //! that is still looking for a view is called a *candidate*.
 //!
@@ -59,7 +59,7 @@ enum Objection {
     Deleted,
     /// The configurations differ, or the sender's does not list this node.
     OtherConfig,
-    /// The two nodes have no wire version in common.
+    /// The two nodes have different wire versions.
     WireVersion,
     /// This node has state, such as locks, and the others have continued without it (R-80m).
     Disallowed,
@@ -76,8 +76,8 @@ impl Engine {
     /// Returns why the sender of a hello cannot be in one view with this node, if it cannot.
     fn incompatibility(&self, hello: &Hello) -> Option<(RejectReason, ComparedValues)> {
         if !self.shares_wire_version(hello) {
-            let (_, wire_max) = self.cfg.wire;
-            let values = ComparedValues { ours: wire_max.into(), theirs: hello.wire_max.into() };
+            let ours = self.cfg.wire_version.into();
+            let values = ComparedValues { ours, theirs: hello.wire_max.into() };
             return Some((RejectReason::WireVersion, values));
         }
         if !self.conflicts_with(hello) {
@@ -106,12 +106,12 @@ impl Engine {
     }
 
     /// Whether this node has no quorum and must not help to form one, because nodes with another
-    /// configuration or an incompatible release may have quorum.
+    /// configuration or wire version may have quorum.
     pub(crate) fn leaves_quorum_to_others(&self, now: Instant) -> bool {
         !self.is_quorate(now)
             && (self.is_refused_by_quorum(now)
                 || self.blocking_config(now).is_some()
-                || self.yields_to_other_release(now))
+                || self.yields_to_other_version(now))
     }
 
     /// Tells the operator if another node's configuration prevents a quorum here.
@@ -150,12 +150,12 @@ impl Engine {
     }
 
     /// Whether this node has to give way to a node that it hears: one whose configuration ranks
-    /// higher, or one with which it has no wire version in common.
+    /// higher, or one with another wire version.
     #[must_use]
     pub fn is_overruled(&self, now: Instant) -> bool {
         let conflicts = &self.admission.config_conflicts;
         conflicts.overrule(now, self.config_rank(), self.is_quorate(now), self.hello_window())
-            || self.yields_to_other_release(now)
+            || self.yields_to_other_version(now)
     }
 
     pub(crate) const fn config_rank(&self) -> ConfigRank {
@@ -212,6 +212,7 @@ impl Engine {
             return;
         }
         let objection = self.objection(reject);
+        self.record_wire_rejection(now, from.node, reject);
 
         // The sender has quorum, and may count votes differently. If this node helped to form a
         // second quorum, both sides would act.
@@ -318,7 +319,9 @@ impl Engine {
     /// can end only a duplicate node.
     fn is_rejection_final(&mut self, now: Instant, objection: Objection, reject: &Reject) -> bool {
         match objection {
-            Objection::Delay | Objection::Unknown => false,
+            // A node with another wire version keeps running, so that it joins the others as soon
+            // as they have been upgraded too.
+            Objection::Delay | Objection::Unknown | Objection::WireVersion => false,
             Objection::DuplicateNode => true,
             Objection::Deleted if reject.quorate => true,
             Objection::Deleted | Objection::OtherConfig => {
@@ -327,7 +330,7 @@ impl Engine {
                 let since = self.record_config_rejection(now, reject.ours);
                 reject.quorate && !self.is_exchanging_config(now, since)
             }
-            Objection::WireVersion | Objection::Disallowed => reject.quorate,
+            Objection::Disallowed => reject.quorate,
         }
     }
 
@@ -423,8 +426,17 @@ mod tests {
         assert!(engine.admission.rejected_until > now + TOKEN);
 
         // A known reason, in contrast, does end the node.
-        let (_, engine) = rejected(RejectReason::WireVersion, 0, 0);
+        let (_, engine) = rejected(RejectReason::DuplicateNode, 0, 0);
         assert!(engine.has_ended());
+    }
+
+    /// The rejection may arrive before any hello of the other side.
+    #[test]
+    fn a_rejection_for_the_wire_version_holds_a_node_back_and_does_not_end_it() {
+        let (now, engine) = rejected(RejectReason::WireVersion, 7, 1);
+
+        assert!(engine.leaves_quorum_to_others(now) && engine.is_candidate());
+        assert_eq!(engine.other_wire_versions(now), [(NodeId::new(2).unwrap(), 7)]);
     }
 
     /// A rejection may arrive after the node has switched to the sender's version.

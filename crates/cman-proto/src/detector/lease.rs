@@ -218,7 +218,7 @@ impl Engine {
 
         // A node outside the view announces itself with hellos, which say how long it has to wait.
         let hello = self.admission.hellos.get(&id.node).filter(|hello| hello.from == *id);
-        hello.is_none_or(|received| now.since(received.at) >= received.hello.grants_after.0)
+        hello.is_none_or(|received| now.since(received.at) >= received.hello.grants_after)
     }
 
     /// Continues the heartbeats of the last view after that view has ended, so that even a long

@@ -9,7 +9,7 @@ use cman_wire::frame::Hello;
 use core::{cmp::Reverse, time::Duration};
 use std::collections::BTreeMap;
 
-use crate::event::ViewChange;
+use crate::{event::ViewChange, wire_versions::OtherVersion};
 
 use super::{
     config_conflicts::ConfigConflicts, data_path::DataPathFailures, join_requests::JoinRequests,
@@ -24,10 +24,10 @@ pub(crate) struct AdmissionState {
     pub hellos: BTreeMap<NodeId, ReceivedHello>,
     /// The newest hello that this node has sent.
     pub own_hello: Option<Hello>,
-    /// The highest protocol version that each daemon is known to support.
-    pub wire_max: BTreeMap<MemberId, u8>,
-    /// Until this time, nodes with an incompatible release may have quorum.
-    pub other_release_until: Instant,
+    /// The configured nodes whose last hello or rejection had another wire version.
+    pub other_versions: BTreeMap<NodeId, OtherVersion>,
+    /// Until this time, this node leaves quorum to nodes with another wire version.
+    pub gives_way_until: Instant,
     pub join_requests: JoinRequests,
     /// Limits how often the hellos of a node are answered with a rejection, or forwarded.
     pub replies: Throttle<NodeId>,
@@ -85,8 +85,8 @@ impl AdmissionState {
             config_conflicts: ConfigConflicts::default(),
             hellos: BTreeMap::new(),
             own_hello: None,
-            wire_max: BTreeMap::new(),
-            other_release_until: Instant::ZERO,
+            other_versions: BTreeMap::new(),
+            gives_way_until: Instant::ZERO,
             join_requests: JoinRequests::default(),
             replies: Throttle::default(),
             conflict_answers: Throttle::default(),

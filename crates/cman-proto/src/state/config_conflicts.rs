@@ -30,7 +30,7 @@ impl ConfigRank {
     }
 
     pub(crate) const fn of_sender(hello: &Hello) -> Self {
-        Self { agreed: hello.config_agreed.0, id: hello.config }
+        Self { agreed: hello.config_agreed, id: hello.config }
     }
 
     /// Whether nothing but the hash of the content could decide between the two.
@@ -145,7 +145,7 @@ impl ConfigConflicts {
 mod tests {
     use super::*;
     use cman_types::{Epoch, NodeId};
-    use cman_wire::frame::{Appended, HelloKind};
+    use cman_wire::frame::HelloKind;
 
     const WINDOW: Duration = Duration::from_millis(800);
 
@@ -178,8 +178,8 @@ mod tests {
             quorate: false,
             dirty: false,
             had_quorum: false,
-            config_agreed: Appended(true),
-            grants_after: Appended::default(),
+            config_agreed: true,
+            grants_after: Duration::ZERO,
         }
     }
 
@@ -205,7 +205,7 @@ mod tests {
         assert!(waits(&hello(1, &[2]), 0), "the other side receives nothing from this one");
         assert!(waits(&hello(3, &[1]), 0), "this node needs the newer configuration");
 
-        let copied = Hello { config_agreed: Appended(false), ..hello(3, &[1]) };
+        let copied = Hello { config_agreed: false, ..hello(3, &[1]) };
         assert!(!waits(&copied, 0), "the newer file was only copied");
     }
 

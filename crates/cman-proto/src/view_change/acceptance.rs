@@ -70,7 +70,7 @@ impl Engine {
         // The proposer may know this node from a hello that it sent before it restarted, or before
         // it switched to another configuration.
         let has_same_config = propose.config == self.cfg.id;
-        if named.id != me || !has_same_config || !self.supports_version_of(propose) {
+        if named.id != me || !has_same_config {
             return Answer::Refuse(NackReason::NotAddressed);
         }
 

@@ -77,8 +77,6 @@ impl Engine {
 
         let propose = Propose {
             ballot,
-            wire_version: self.common_wire_version(&draft.members, &draft.departing),
-            wire_max: self.by_wire_max(&draft.members),
             config: self.cfg.id,
             quorate: self.is_quorate(now),
             members: draft.members,
@@ -141,7 +139,6 @@ impl Engine {
                 self.addresses.entry(member.id).or_insert(member.address);
             }
         }
-        self.learn_wire_versions(propose);
     }
 
     /// A node that leaves the cluster takes part in one last ballot, but is not in the new view. It

@@ -175,7 +175,6 @@ impl Engine {
         self.install_votes(now, self.has_other_config(propose));
 
         self.ballots.pending.clear();
-        self.installed.wire_version = propose.wire_version;
         self.installed.at = now;
         self.installed.count += 1;
         if old.as_ref().is_none_or(|old| !old.nodes().eq(view.nodes())) {
@@ -194,7 +193,7 @@ impl Engine {
         self.start_heartbeats(now, &view, lost_coordinator);
 
         self.forget_replaced_members(&view);
-        self.learn_wire_versions(propose);
+        self.admission.other_versions.retain(|&node, _| view.member_of_node(node).is_none());
         self.view = Some(view);
         self.phase = Phase::InView;
 
@@ -225,7 +224,6 @@ impl Engine {
         let is_replaced =
             |id: &MemberId| view.member_of_node(id.node).is_some_and(|member| member.id != *id);
         self.addresses.retain(|id, _| !is_replaced(id));
-        self.admission.wire_max.retain(|id, _| !is_replaced(id));
     }
 
     /// Whether the ballot's view has another configuration than this node. That happens if this

@@ -12,7 +12,7 @@ use cman_wire::{
     frame::{FlushReply, Holdings, Plan, Propose, RecoveryStatus},
 };
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{
     Participant, Proposer,
@@ -71,8 +71,6 @@ impl Fixture {
     fn proposal(&self) -> Propose {
         Propose {
             ballot: ballot(),
-            wire_version: 1,
-            wire_max: BTreeMap::new(),
             config: self.cluster.id,
             quorate: false,
             members: (1..=NODES).map(member).collect(),

@@ -58,7 +58,7 @@ pub(crate) fn sample() -> RecordingHeader {
         cluster_name: "alpha beta".into(),
         cluster_id: 3169,
         config: config(),
-        wire_versions: (1, 1),
+        wire_version: 1,
         epoch_ceiling: Some(Epoch(48)),
         wall_seconds: 9,
         promised_until: Instant::from_nanos(1_000_000),

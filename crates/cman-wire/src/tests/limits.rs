@@ -85,9 +85,9 @@ fn a_proposal_with_too_many_members_is_refused() {
 #[test]
 fn a_duplicate_member_is_refused() {
     let mut bytes = body(&Frame::Propose(propose()));
-    // The node id of the first member follows `ballot`, `wire_version`, `wire_max` with its two
-    // entries, `config`, `quorate` and the number of members.
-    let at = VIEW_ID_SIZE + 1 + (4 + 2 * 13) + 16 + 1 + 4;
+    // The node id of the first member follows `ballot`, `config`, `quorate` and the number of
+    // members.
+    let at = VIEW_ID_SIZE + 16 + 1 + 4;
     assert_eq!(bytes[at..at + 4], [0, 0, 0, 1]);
 
     // Now both members have the node id 2.

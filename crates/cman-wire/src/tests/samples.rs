@@ -2,7 +2,7 @@
 //! encodings are stored in `golden.txt`.
 
 use crate::frame::{
-    Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
+    Ack, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
     ConfigurationReply, Data, DataProbe, Echo, FlushReply, Frame, Heartbeat, HeartbeatReply, Hello,
     HelloKind, Holdings, Install, InstallPending, Kill, Leave, MembershipReason, Nack, NackReason,
     OrderRecord, Plan, Probe, ProbeAck, Propose, RecoveryPlan, RecoveryStatus, Reject,
@@ -118,8 +118,8 @@ fn hello() -> Frame {
         quorate: true,
         dirty: true,
         had_quorum: true,
-        config_agreed: Appended(true),
-        grants_after: Appended(Duration::from_millis(900)),
+        config_agreed: true,
+        grants_after: Duration::from_millis(900),
     })
 }
 
@@ -145,8 +145,6 @@ pub(super) fn propose() -> Propose {
     };
     Propose {
         ballot: view_id(18),
-        wire_version: 13,
-        wire_max: [(12, nodes(&[2])), (13, nodes(&[1]))].into(),
         config: ConfigId { version: 4, hash: 77 },
         quorate: true,
         members: members(),
@@ -238,7 +236,6 @@ pub(super) fn all() -> Vec<Frame> {
             nonce: 99,
             epoch_seen: Epoch(18),
             view: Some(View { id: view, members: members() }),
-            wire_max: Appended(13),
         }),
         reject(),
         Frame::Propose(propose()),

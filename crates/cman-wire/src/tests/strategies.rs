@@ -2,7 +2,7 @@
 //! encoded and decoded, but their values need not make sense to the protocol.
 
 use crate::frame::{
-    Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
+    Ack, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
     ConfigurationReply, Data, DataProbe, Echo, FlushReply, Frame, Heartbeat, HeartbeatReply, Hello,
     HelloKind, Holdings, Install, InstallPending, Kill, Leave, MembershipReason, Nack, NackReason,
     OrderRecord, Plan, Probe, ProbeAck, Propose, RecoveryPlan, RecoveryStatus, Reject,
@@ -223,8 +223,8 @@ prop_compose! {
             quorate,
             dirty,
             had_quorum,
-            config_agreed: Appended(agreed),
-            grants_after: Appended(grants_after),
+            config_agreed: agreed,
+            grants_after,
         })
     }
 }
@@ -272,8 +272,6 @@ prop_compose! {
 prop_compose! {
     fn propose()(
         ballot in view_id(),
-        wire_version: u8,
-        wire_max in btree_map(any::<u8>(), nodes(), 0..3),
         config in config_id(),
         quorate: bool,
         members in members(),
@@ -284,8 +282,8 @@ prop_compose! {
         changes in vec(change(), 0..20),
     ) -> Frame {
         Frame::Propose(Propose {
-            ballot, wire_version, config, quorate, members, departing, removing, stopped,
-            vote_change, configuration, changes, wire_max,
+            ballot, config, quorate, members, departing, removing, stopped,
+            vote_change, configuration, changes,
         })
     }
 }
@@ -400,11 +398,9 @@ fn small_frame() -> impl Strategy<Value = Frame> {
         (any::<u64>(), epoch(), any::<bool>()).prop_map(|(nonce, epoch_seen, want_members)| {
             Frame::Probe(Probe { nonce, epoch_seen, want_members })
         }),
-        (any::<u64>(), epoch(), option::of(view()), any::<u8>()).prop_map(
-            |(nonce, epoch_seen, view, wire_max)| {
-                Frame::ProbeAck(ProbeAck { nonce, epoch_seen, view, wire_max: Appended(wire_max) })
-            }
-        ),
+        (any::<u64>(), epoch(), option::of(view())).prop_map(|(nonce, epoch_seen, view)| {
+            Frame::ProbeAck(ProbeAck { nonce, epoch_seen, view })
+        }),
         (any::<u64>(), any::<bool>(), any::<u16>(), 0..1300u16).prop_map(
             |(nonce, is_reply, reply_size, padding)| {
                 Frame::DataProbe(DataProbe { nonce, is_reply, reply_size, padding })

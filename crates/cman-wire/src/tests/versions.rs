@@ -1,12 +1,12 @@
-//! Tests of what a node reads from a release whose wire version it does not support.
+//! Tests of what a node reads from a node with another wire version.
 //!
 //! It skips all frames except *greetings*, which nodes exchange before they know each other's
 //! versions. A later version may append fields to a greeting, and an older node ignores them
 //!
 
-use super::samples;
+use super::{golden::bytes_of, samples};
 use crate::{
-    Assembly, Frame, Packer, WIRE_VERSION, WIRE_VERSIONS, WireError,
+    Assembly, Frame, Packer, WIRE_VERSION, WireError,
     codec::{self, decode, decode_long},
     frame::{Hello, Relay},
     frame_limits::FRAME_HEAD,
@@ -15,8 +15,8 @@ use crate::{
 /// `Hello`, `Probe`, `ProbeAck`, `Reject`, `Challenge`, `ChallengeResponse` and `DataProbe`.
 const GREETING_KINDS: [u8; 7] = [6, 7, 8, 9, 22, 23, 29];
 
-/// The versions just below and just above those that this release supports.
-const UNSUPPORTED: [u8; 2] = [WIRE_VERSIONS.0 - 1, WIRE_VERSION + 1];
+/// The versions just below and just above the own one.
+const UNSUPPORTED: [u8; 2] = [WIRE_VERSION - 1, WIRE_VERSION + 1];
 
 fn is_greeting(frame: &Frame) -> bool {
     GREETING_KINDS.contains(&codec::kind(frame))
@@ -108,5 +108,23 @@ fn long_greetings_of_an_unsupported_version_arrive_in_parts() {
             }
         });
         assert_eq!(read, [hello.clone(), relayed_hello.clone()]);
+    }
+}
+
+/// `greetings.txt` has the sample greetings as wire version 12 wrote them, and must never change.
+/// Otherwise nodes with different versions could not tell each other why they cannot join.
+#[test]
+fn greetings_of_version_12_are_readable_in_both_directions() {
+    let lines = include_str!("greetings.txt").lines().filter_map(|line| line.split_once(' '));
+    let stored: Vec<Vec<u8>> = lines.map(|(_, hex)| bytes_of(hex)).collect();
+    let greetings: Vec<Frame> = samples::all().into_iter().filter(is_greeting).collect();
+
+    assert_eq!(decode(12, &stored.concat()).unwrap().frames, greetings);
+
+    for (ours, theirs) in greetings.iter().zip(&stored) {
+        // Version 12 appended a byte to a `ProbeAck`, and also read the frame without that byte.
+        let optional_bytes = usize::from(matches!(ours, Frame::ProbeAck(_)));
+        let required = &theirs[FRAME_HEAD..theirs.len() - optional_bytes];
+        assert!(encode(ours)[FRAME_HEAD..].starts_with(required), "{ours:?}");
     }
 }

@@ -48,7 +48,6 @@ pub(crate) mod proposers;
 mod quorum;
 mod quorum_device;
 mod quorum_options;
-mod releases;
 mod restarts;
 mod slow_readers;
 mod stale_members;
@@ -60,6 +59,7 @@ mod undecided_votes;
 mod view_ends;
 mod votes;
 mod waits;
+mod wire_versions;
 mod witness;
 mod writers;
 
@@ -189,7 +189,7 @@ pub fn all() -> Vec<Scenario> {
         restarts::all(),
         carried_lease::all(),
         lost_knowledge::all(),
-        releases::all(),
+        wire_versions::all(),
         quorum::all(),
         quorum_device::all(),
         quorum_options::all(),

@@ -20,8 +20,6 @@ pub(super) enum Command {
     },
     /// Lets nodes without quorum form a view at once, instead of waiting for silent members.
     QuickViews,
-    /// Lets this host support the next wire version too.
-    Newer(usize),
     Config {
         host: usize,
         version: u64,
@@ -78,7 +76,6 @@ impl Command {
         match words.as_slice() {
             [word @ ("nodes" | "hosts"), count, seed @ ..] => begin(*word == "nodes", count, seed),
             ["quick", "views"] => Ok(Self::QuickViews),
-            ["newer", node] => host(node).map(Self::Newer),
             ["config", node, version] => {
                 Ok(Self::Config { host: host(node)?, version: number(version)? })
             }

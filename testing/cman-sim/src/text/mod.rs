@@ -9,7 +9,6 @@
 //! | `quick views` | before `nodes`: minorities do not wait for silent members (R-260) |
 //! | `nodes N [seed S]` | a cluster of N nodes, started and in one view; S seeds the delays |
 //! | `hosts N` | the same, with no node started |
-//! | `newer N` | from its next start on, the node also supports the next wire version |
 //! | `config N V` | from its next start on, the node has this version of the configuration |
 //! | `start N ..`, `crash N ..` | starts daemons; kills them |
 //! | `stall N SPAN` | the node processes nothing for this time |

@@ -14,7 +14,6 @@ use crate::{
     checkers::messages::Phase,
     cluster::Cluster,
     host::Host,
-    releases::Release,
     scenarios::helpers,
     violation::Check,
     world::{Options, QuickViews, World, script::Script},
@@ -122,8 +121,7 @@ fn hosts(command: &Command) -> Vec<usize> {
         | Command::Crash(hosts)
         | Command::Dirty(hosts)
         | Command::Await { hosts, .. } => hosts.clone(),
-        Command::Newer(host)
-        | Command::Config { host, .. }
+        Command::Config { host, .. }
         | Command::Stall(host, _)
         | Command::Leave { host, .. }
         | Command::Send { host, .. } => {
@@ -139,7 +137,6 @@ fn hosts(command: &Command) -> Vec<usize> {
 
 fn execute(world: &mut World, command: &Command) -> Check {
     match command {
-        Command::Newer(host) => world.releases.install(*host, Release::Next),
         Command::Config { host, version } => {
             Rc::make_mut(&mut world.hosts[*host].cluster).config_version = *version;
             // With another configuration the host is in another cluster, which is not checked.

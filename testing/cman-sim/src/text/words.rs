@@ -7,7 +7,7 @@
 
 use cman_types::{Epoch, NodeId, NodeSet, ViewId, VoteChange};
 use cman_wire::{
-    Frame, codec,
+    Frame,
     frame::{FlushReply, Holdings, OrderRecord, Propose, RecoveryPlan, Run, ViewEnd},
 };
 use core::fmt::Display;
@@ -221,13 +221,9 @@ fn describe_propose(propose: &Propose) -> String {
     let departing = named("departing", &propose.departing);
     let changes =
         propose.changes.iter().map(|change| format!("{:?} {:?}", change.node, change.reason));
-    let version = match propose.wire_version {
-        codec::WIRE_VERSION => String::new(),
-        version => format!(" in wire version {version}"),
-    };
     let ballot = view(propose.ballot);
     let votes = vote_change(propose.vote_change);
-    format!("Propose {ballot} {members}{departing} {}{votes}{version}", list(changes))
+    format!("Propose {ballot} {members}{departing} {}{votes}", list(changes))
 }
 
 fn vote_change(change: Option<VoteChange>) -> String {

@@ -51,6 +51,7 @@ use cman_node::{Command, FenceEvent, Session};
 use cman_replicated::{LockEvent, locks::Return};
 use cman_types::{MemberId, NodeId, Prng};
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::{
     collections::BTreeSet,
     rc::Rc,
@@ -75,7 +76,6 @@ use crate::{
     network::Network,
     queue::{Due, Queue},
     quorum_device::{self, QuorumDevice},
-    releases::Releases,
     triggers::Triggers,
     view_ends::ViewEnds,
     violation::{Check, Violation},
@@ -151,8 +151,8 @@ pub struct World {
     pub prng: Prng,
     /// Everything that happened so far.
     pub history: History,
-    /// The releases that the hosts run.
-    pub releases: Releases,
+    /// The hosts that have another wire version than `WIRE_VERSION` from their next start on.
+    pub other_wire_versions: BTreeMap<usize, u8>,
     /// Checks that nodes count votes correctly.
     pub votes: Votes,
     /// Hosts on which an administrator waits for a change of votes.
@@ -273,7 +273,7 @@ impl World {
             network,
             prng,
             history: History::default(),
-            releases: Releases::default(),
+            other_wire_versions: BTreeMap::new(),
             votes: Votes::default(),
             quorum_device: has_device.then(|| QuorumDevice::new(options.seed)),
             witness: None,

@@ -420,7 +420,6 @@ impl World {
         let status = running.node.status(host.clock.local(self.now));
         let check = freshness::check(host, &status)
             .and_then(|()| self.check_status(index, &status))
-            .and_then(|()| self.releases.check(host.node, &status))
             .and_then(|()| {
                 running.node.stream_stats().map_or(Ok(()), |stats| memory::check(host.node, &stats))
             })

@@ -69,10 +69,12 @@ impl World {
             promised_until: host.earlier_promises(self.now),
             vote_state: stored_state.map(|state| state.vote_state.clone()).unwrap_or_default(),
         };
-        let (release, is_other_release) = self.releases.start(index, me);
-        self.coverage.add(CoveragePoint::OtherReleases, is_other_release.into());
         let mut setup = Setup {
-            wire_versions: release.wire_versions(),
+            wire_version: self
+                .other_wire_versions
+                .get(&index)
+                .copied()
+                .unwrap_or(cman_node::WIRE_VERSION),
             config_content,
             config_agreed: host.config_agreed,
             abstains,

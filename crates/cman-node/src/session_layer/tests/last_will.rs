@@ -36,9 +36,9 @@ fn a_last_will_does_not_change_the_address_of_its_sender() {
 #[test]
 fn a_last_will_counts_in_every_wire_version() {
     let (mut n1, mut n2) = verified_pair();
-    // Try the versions just below and just above the range that n1 supports.
-    for version in [n1.wire_versions.0 - 1, n1.wire_versions.1 + 1] {
-        n2.wire_versions = (version, version);
+    // Try the versions just below and just above that of n1.
+    for version in [n1.wire_version - 1, n1.wire_version + 1] {
+        n2.wire_version = version;
         open(&mut n1, at(1), address(2), &n2.last_will());
         assert_eq!(n1.poll_ended(), Some(n2.me));
     }

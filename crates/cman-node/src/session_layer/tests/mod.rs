@@ -43,7 +43,7 @@ fn session_layer_with(me: MemberId, name: &str, key: &str, seed: u64) -> Session
         peers: (1..=4).map(|id| NodeId::new(id).unwrap()).collect(),
         token: Duration::from_secs(2),
         keys: vec![None],
-        wire_versions: cman_wire::WIRE_VERSIONS,
+        wire_version: cman_wire::WIRE_VERSION,
     };
     SessionLayer::new(setup, Box::new(Plain::new(key)), Prng::new(seed))
 }

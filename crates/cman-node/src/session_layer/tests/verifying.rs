@@ -172,8 +172,6 @@ fn long_frames_and_full_datagrams_pass() {
         (1..=1000).map(|id| Member { id: member(id, 1), address: address(id % 200) }).collect();
     let propose = Frame::Propose(Propose {
         ballot: view(n1.me),
-        wire_version: 1,
-        wire_max: Default::default(),
         config: Default::default(),
         quorate: false,
         members,
@@ -478,9 +476,9 @@ fn parts_of_unverified_incarnations_are_not_kept() {
 /// Hellos and probes are *greetings*, which every release can read. Other frames in an unknown
 /// version are skipped, and do not make the datagram malformed.
 #[test]
-fn nodes_without_a_common_wire_version_exchange_only_greetings() {
+fn nodes_with_different_wire_versions_exchange_only_greetings() {
     let (mut n1, mut n2) = unverified_pair();
-    n1.wire_versions = (n2.wire_versions.1 + 1, n2.wire_versions.1 + 2);
+    n1.wire_version = n2.wire_version + 1;
     open(&mut n2, at(0), address(1), &send(&mut n1, &[hello(0)])[0]);
     exchange(at(0), &mut n1, &mut n2);
 
