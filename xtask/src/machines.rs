@@ -14,10 +14,7 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{
-        BASE, INSTALLED, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS,
-        TARBALL, debian::Debian, image,
-    },
+    machines::{BASE, INSTALLED, Machines, PACKAGE, RELEASE, RPM, TARBALL, debian::Debian, image},
 };
 use std::{
     path::{Path, PathBuf},
@@ -171,12 +168,8 @@ enum Action {
         #[arg(long)]
         long: bool,
     },
-    /// Upgrade clusters from each release, which is built first
-    Upgrade {
-        /// Only upgrade node by node, and from this package
-        #[arg(long, value_name = "PACKAGE")]
-        from: Option<PathBuf>,
-    },
+    /// Upgrade clusters from the last release, which is built first
+    Upgrade,
     /// Compare what scripts read from the last release and from this checkout
     Compatibility,
     /// Install what the tests on machines need, and make the file system with which they begin
@@ -211,7 +204,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match &options.action {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
         Action::Test { words, long } => test(words, *long),
-        Action::Upgrade { from } => upgrade(from.as_deref()),
+        Action::Upgrade => upgrade(),
         Action::Compatibility => compatibility(),
         Action::Prepare => {
             packages::ensure(packages::OTHER_PROGRAMS)?;
@@ -316,31 +309,16 @@ fn test(words: &[String], long: bool) -> Result<()> {
     in_terminal(tests.args(words))
 }
 
-/// Runs the upgrade tests from each release, or only the rolling upgrades from the package `from`.
-fn upgrade(from: Option<&Path>) -> Result<()> {
-    if let Some(package) = from {
-        return rolling_upgrade(&package.canonicalize().context("--from names no file")?);
-    }
-
-    let from_last = "test(/^upgrade::from_the_last_/)";
-    in_terminal(tests(from_last)?.env(RELEASE, releases::last()?.package()?))?;
-
-    // This run has all other upgrade tests. It takes the oldest release that allows a rolling
-    // upgrade, and the last one that requires all nodes to be stopped.
-    let mut tests = tests(&format!("test(/^upgrade::from_/) - {from_last}"))?;
-    tests.env(RELEASE, releases::first_mixing()?.package()?);
-    let release = releases::last_before_mixing()?;
-    let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
-    in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))?;
-
-    for release in releases::mixing()?.iter().skip(1) {
-        rolling_upgrade(&release.package()?)?;
-    }
-    Ok(())
-}
-
-fn rolling_upgrade(from_package: &Path) -> Result<()> {
-    in_terminal(tests("test(/^upgrade::from_a_/)")?.env(RELEASE, from_package))
+/// Runs the upgrade tests from the last release, and shows the outages that they print.
+fn upgrade() -> Result<()> {
+    let release = releases::last()?;
+    let filter = if release.wire_version == releases::wire_version()? {
+        "test(/^upgrade::from_the_last_/)"
+    } else {
+        "test(/^upgrade::from_/)"
+    };
+    let package = release.package()?;
+    in_terminal(tests(filter)?.args(["--success-output", "final"]).env(RELEASE, package))
 }
 
 fn compatibility() -> Result<()> {

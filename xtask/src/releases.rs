@@ -1,8 +1,5 @@
-//! Reads the list of cman's releases from `releases.toml`, and builds earlier releases from git, so
-//! that tests and benchmarks can run them beside this checkout.
-//!
-//! A release is called *mixing* if its nodes can be in one cluster with nodes of this checkout,
-//! which a rolling upgrade requires. That holds for all releases except 0.1.0.
+//! Reads the list of cman's releases from `releases.toml`, and builds the last one from git, so
+//! that tests and benchmarks can run it beside this checkout.
 
 use crate::{
     repository::{self, text_of},
@@ -23,9 +20,6 @@ const FILE: &str = "releases.toml";
 const DIST_SOURCE: &str = "xtask/src/dist/mod.rs";
 const OPTIMIZED_BUILD: &str = "build(&RELEASE)";
 const QUICK_BUILD: &str = "build(&TESTED)";
-
-/// The last version whose nodes cannot be in one cluster with those of later versions.
-const BEFORE_MIXING: &str = "0.1.0";
 
 #[derive(Debug, Deserialize)]
 struct Releases {
@@ -58,28 +52,6 @@ pub(crate) fn last() -> Result<Release> {
 /// The number of releases so far.
 pub(crate) fn count() -> Result<usize> {
     Ok(read()?.release.len())
-}
-
-/// The release with this version.
-pub(crate) fn named(version: &str) -> Result<Release> {
-    let found = read()?.release.into_iter().rfind(|release| release.version == version);
-    found.with_context(|| format!("{FILE} names no release {version}"))
-}
-
-/// Returns the mixing releases, oldest first.
-pub(crate) fn mixing() -> Result<Vec<Release>> {
-    Ok(read()?.release.into_iter().filter(|release| release.version != BEFORE_MIXING).collect())
-}
-
-/// Returns the oldest mixing release.
-pub(crate) fn first_mixing() -> Result<Release> {
-    let found = mixing()?.into_iter().next();
-    found.with_context(|| format!("{FILE} names no release after {BEFORE_MIXING}"))
-}
-
-/// The last release whose upgrade needs a stop of all nodes.
-pub(crate) fn last_before_mixing() -> Result<Release> {
-    named(BEFORE_MIXING)
 }
 
 /// Reads the version of the datagrams between nodes from this checkout's sources.

@@ -81,6 +81,14 @@ pub fn upgrade_commands(node: &str) -> Result<String> {
     Ok(block.context("the manual has no commands for an upgrade")?.script.replace("n3", node))
 }
 
+/// The manual's steps for an upgrade that needs a stop of all nodes. They expect the new package in
+/// the current directory.
+pub fn upgrade_steps(has_pacemaker: bool) -> Result<Vec<Section>> {
+    let mut steps = read("docs/manual/releases.md")?;
+    steps.retain(|step| has_pacemaker || !step.title.contains("Pacemaker"));
+    Ok(steps)
+}
+
 fn sections(text: &str) -> Vec<Section> {
     let mut sections = Vec::new();
     let mut title = "";
@@ -151,7 +159,8 @@ mod tests {
         let gfs2 = include_str!("../../../docs/manual/gfs2.md");
         let nfs = include_str!("../../../docs/manual/nfs.md");
         let pair = include_str!("../../../docs/manual/shared-disk.md");
-        for text in [gfs2, nfs, pair] {
+        let upgrade = include_str!("../../../docs/manual/releases.md");
+        for text in [gfs2, nfs, pair, upgrade] {
             assert_eq!(sections(text).len(), text.matches("```sh").count());
         }
     }

@@ -73,12 +73,6 @@ pub const FROM_SOURCE: &str = "CMAN_FROM_SOURCE";
 /// The variable that names the package of an earlier release.
 pub const RELEASE: &str = "CMAN_RELEASE_PACKAGE";
 
-/// The variable that names the package of a release whose upgrade needs a stop of all nodes.
-pub const STOP_RELEASE: &str = "CMAN_STOP_RELEASE_PACKAGE";
-
-/// The variable with the wire versions of that release and of the package under test.
-pub const STOP_WIRE_VERSIONS: &str = "CMAN_STOP_WIRE_VERSIONS";
-
 /// A script that starts corosync and Pacemaker, for comparison, with the settings that `pcs cluster
 /// setup` would choose.
 pub const START_PACEMAKER: &str = include_str!("pacemaker.sh");

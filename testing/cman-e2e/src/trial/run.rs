@@ -71,27 +71,29 @@ pub(super) struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Upgrades one machine after the other, as the manual describes.
+    /// Upgrades all machines with a stop of the whole cluster, as the manual describes.
     pub(super) fn upgrade(&mut self, package: &Path) -> Result<()> {
-        let servers = self.servers;
-        for machine in servers.all() {
-            let began = Instant::now();
-            let may_stop = format!("cman config explain --without {}", servers.name(machine));
-            servers.retry(WAIT_MAX, || servers.run(machine, &may_stop))?;
-            setup::upload(servers, machine, package)?;
-            servers.run_long(machine, &page::upgrade_commands(servers.name(machine))?)?;
+        /// The time for the commands, for forming the cluster, and for the waits after its start.
+        const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
-            let happening = Happening {
-                name: "upgrade".to_owned(),
-                is_command: true,
-                cuts_power: false,
-                machine,
-                time: began..Instant::now(),
-                failure: None,
-            };
-            self.conclude(vec![happening], &[], Some(Limits::default()))?;
+        let servers = self.servers;
+        let began = Instant::now();
+        servers.on_all(|machine| setup::upload(servers, machine, package))?;
+        let has_pacemaker = false;
+        for step in page::upgrade_steps(has_pacemaker)? {
+            servers.on_all(|machine| servers.run_long(machine, &step.typed("")))?;
         }
-        Ok(())
+
+        let happening = Happening {
+            name: "upgrade".to_owned(),
+            is_command: true,
+            cuts_power: false,
+            machine: *servers.all().start(),
+            time: began..Instant::now(),
+            failure: None,
+        };
+        let limits = Limits { outage: OUTAGE_MAX, ..Limits::default() };
+        self.conclude(vec![happening], &[], Some(limits))
     }
 
     /// Carries out the events of one episode, and judges it.

@@ -11,25 +11,25 @@ use cman_e2e::{
 use std::time::Duration;
 
 /// The machines that run Pacemaker.
-const WORKERS: [usize; 3] = [1, 2, 3];
+pub(crate) const WORKERS: [usize; 3] = [1, 2, 3];
 
 /// The timeout of each wait. Pacemaker needs 20 s to elect its controller, and much longer on a
 /// busy machine.
 const SETTLED: Duration = Duration::from_secs(180);
 
 const HAS_ADDRESS: &str = "ip -o address | grep -F ' 10.77.0.50/24 '";
-const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
+pub(crate) const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
 
 /// Puts the units into the state in which Debian installs them. The image of the test machines has
 /// them switched off.
-const AS_INSTALLED: &str = "systemctl enable corosync && systemctl unmask pacemaker";
+pub(crate) const AS_INSTALLED: &str = "systemctl enable corosync && systemctl unmask pacemaker";
 
 const RESOURCE: &str = "
 pcs property set stonith-enabled=false
 pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24";
 
 /// Reads the blocks of commands of a guide. Each must say on which machines it runs.
-fn guide(name: &str) -> Result<Vec<Section>> {
+pub(crate) fn guide(name: &str) -> Result<Vec<Section>> {
     let name = format!("docs/manual/{name}");
     let sections = page::read(&name)?;
     let text = std::fs::read_to_string(format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR")))?;
@@ -38,7 +38,7 @@ fn guide(name: &str) -> Result<Vec<Section>> {
 }
 
 /// Runs a block, and returns what it printed. `--no-capture` shows that, for updating the guides.
-fn follow(machines: &Machines, section: &Section) -> Result<String> {
+pub(crate) fn follow(machines: &Machines, section: &Section) -> Result<String> {
     let places = match section.place {
         Place::Every => WORKERS.to_vec(),
         Place::One(machine) => vec![machine],
@@ -49,12 +49,12 @@ fn follow(machines: &Machines, section: &Section) -> Result<String> {
     Ok(printed)
 }
 
-fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
+pub(crate) fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
     machines.wait(script, SETTLED, || Ok(machines.run(machine, script).is_ok()))
 }
 
 /// Waits until exactly one of these machines has the address, and returns that machine.
-fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
+pub(crate) fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
     let has_address = |&machine: &usize| machines.run(machine, HAS_ADDRESS).is_ok();
     let mut holders = Vec::new();
     machines.wait("a machine has the address", SETTLED, || {

@@ -1,21 +1,22 @@
 //! Tests upgrades of a running cluster to another version of the package, as
 //! `docs/manual/releases.md` describes them.
 //!
-//! The tests whose names begin with `from_` start with the package of an earlier release, which
+//! The tests whose names begin with `from_` start with the package of the last release, which
 //! `cargo xtask machines upgrade` provides. "The release" is that old version, and "this build" is
 //! the new one.
 
-use crate::{cluster, daemon, wait_for_members, wait_until_healthy};
+use crate::{cluster, daemon, pacemaker, wait_for_members, wait_until_healthy};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::expect_words,
     conf::Conf,
     lab::Lab,
     machines::{
-        BASE, Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS,
-        database::{Database, TRACES},
+        BASE, Machines, PACKAGE, RELEASE,
+        database::{ADDRESS, Database, TRACES, WAIT_MAX},
         from_environment,
         overlaps::OverlapWatch,
+        watchdog::FAKE_WATCHDOG,
+        web_client::WebClient,
     },
     ordered::{Load, Member, check},
     page,
@@ -34,6 +35,9 @@ const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_v
 
 /// Succeeds if no process runs a program of cman that an installation has replaced.
 const RUNS_NOTHING_OLD: &str = "! ls -l /proc/[0-9]*/exe 2>&1 | grep 'cman.*(deleted)'";
+
+/// Succeeds if cman has no record of a fencing.
+const NOBODY_WAS_FENCED: &str = "cman_tool nodes -f >nodes\n! grep 'Last fenced' nodes";
 
 /// Each machine sends 50 messages a second, of random lengths.
 const LOAD: Load = Load { rate: 50, size: None };
@@ -78,168 +82,202 @@ fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn from_a_release_node_by_node_and_one_step_back() -> Result<()> {
-    let old = from_environment(RELEASE)?;
-    let new = from_environment(PACKAGE)?;
-    let mut machines = cluster_of_release(&old)?;
-    let before = StateBeforeUpgrade::record(&machines)?;
-    let clients = GroupClients::start(&machines)?;
-    // Installs a package on one machine, and restarts its daemon.
-    let replace = |machines: &mut Machines, machine, package: &Path| {
-        without_loss_of_quorum(machines, machine, |machines| {
-            machines.install(&[machine], package)?;
-            machines.run(machine, "systemctl restart cman").map(drop)
-        })?;
-        clients.wait_for_messages(machines)
-    };
-
-    replace(&mut machines, 3, &new)?;
-
-    // A node of each version is cut off, and must get the cluster's state from the others when it
-    // returns.
-    for lost in [1, 3] {
-        cut_off_for_a_while(&mut machines, lost)?;
-        clients.wait_for_messages(&machines)?;
-    }
-
-    replace(&mut machines, 2, &new)?;
-    ensure!(machines.run_on(&machines.all(), KEPT)? == before.kept, "the mixed cluster differs");
-
-    // n3 is downgraded, so the release has to read the files that this build has stored.
-    replace(&mut machines, 3, &old)?;
-    replace(&mut machines, 3, &new)?;
-    replace(&mut machines, 1, &new)?;
-    clients.check(&machines)?;
-    before.check_after_upgrade(&machines)
-}
-
 /// The guard outlives a stop of cman, so only the manual's last command replaces it. Its restart
 /// must not make the watchdog reset the machine.
 #[test]
-fn from_the_last_release_a_database_is_upgraded_with_the_commands_of_the_manual() -> Result<()> {
-    let database = Database::prepare(&from_environment(BASE)?, 2)?;
+fn from_the_last_release_a_database_is_upgraded_with_the_steps_of_the_manual() -> Result<()> {
+    let (database, watch) = database_of_release(2)?;
     let machines = &database.machines;
-    let watch = OverlapWatch::start(machines, database.servers());
-    database.start_cman(&from_environment(RELEASE)?)?;
-    database.add_watchdogs()?;
-    database.begin_writing()?;
 
-    for &server in database.servers() {
-        wait_until_healthy(&database)?;
-        machines.copy(server, &from_environment(PACKAGE)?, "root")?;
-        machines.run(server, &page::upgrade_commands(&Lab::name(server))?)?;
-        machines.run(server, &format!("systemctl is-active cman-guard; {RUNS_NOTHING_OLD}"))?;
-        database.wait_for_row()?;
-    }
+    let outage = database.outage(|| follow_upgrade_steps(machines, database.servers()))?;
+    println!("the upgrade of a pair interrupted PostgreSQL for {outage:.1?}");
+
+    wait_until_healthy(&database)?;
+    let is_upgraded = format!("systemctl is-active cman-guard; {RUNS_NOTHING_OLD}");
+    machines.run_on(database.servers(), &is_upgraded)?;
+    ensure_no_fencing(&database)?;
 
     // The new version also fails over, and has kept all rows.
-    wait_until_healthy(&database)?;
-    machines.ensure_no_reset()?;
     let holder = database.holder()?;
     database.outage(|| database.cut_power(holder))?;
     watch.ensure_none(TRACES)
 }
 
-/// Each version must check, store and switch to a configuration that the other one proposes.
 #[test]
-fn from_a_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<()> {
-    let machines = cluster_of_release(&from_environment(RELEASE)?)?;
-    machines.install(&[3], &from_environment(PACKAGE)?)?;
-    machines.run(3, "systemctl restart cman")?;
-    wait_for_members(&machines, 3)?;
+fn from_the_last_release_pacemaker_is_upgraded_with_the_steps_of_the_manual() -> Result<()> {
+    const CLIENT: usize = 4;
+    const PAGE: &str = "up";
+    let workers = pacemaker::WORKERS;
+    let machines = Machines::boot_new(CLIENT)?;
+    set_up_pacemaker_of_release(&machines)?;
+    let holder = pacemaker::holder(&machines, &workers)?;
+    let serve = format!("echo {PAGE} >/var/www/html/index.html; systemctl start nginx");
+    machines.run_on(&workers, &serve)?;
+    let client = WebClient::start(machines.lab(), CLIENT, format!("{ADDRESS}:80").parse()?)?;
+    client.gap_until(PAGE, WAIT_MAX)?;
 
-    for (proposer, other) in [(1, 3), (3, 1)] {
-        machines.run(proposer, &format!("ccs_tool addfence of{proposer} fence_apc ip=10.0.9.1"))?;
-        let arrived = format!("grep -q of{proposer} /etc/cluster/cluster.conf");
-        machines
-            .wait("the change arrives", TIMEOUT, || Ok(machines.run(other, &arrived).is_ok()))?;
+    copy_new_package(&machines, &workers)?;
+    let has_pacemaker = true;
+    for step in page::upgrade_steps(has_pacemaker)? {
+        if step.script.contains("maintenance-mode=false") {
+            pacemaker::wait(&machines, 1, pacemaker::ALL_ONLINE)?;
+        }
+        pacemaker::follow(&machines, &step)?;
     }
-    machines.run(3, "cman_tool key rotate")?;
-    wait_for_members(&machines, 3)
-}
+    machines.run(1, "crm_resource --wait")?;
+    let outage = client.gap_until(PAGE, WAIT_MAX)?;
+    println!("the upgrade under Pacemaker interrupted its address for {outage:.1?}");
 
-/// The *feature level* in the configuration says which features a cluster may use, and all nodes
-/// must support it (CF-10). Release 0.2.0 has only level 1, and these commands need level 2.
-#[test]
-fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
-    let machines = cluster_of_release(&from_environment(RELEASE)?)?;
-    let upgrade = |upgraded| {
-        machines.install(&[upgraded], &from_environment(PACKAGE)?)?;
-        machines.run(upgraded, "systemctl restart cman")?;
-        wait_for_members(&machines, 3)
-    };
-    upgrade(1)?;
-    upgrade(2)?;
-
-    let files = || machines.run_on(&machines.all(), "cat /etc/cluster/cluster.conf");
-    let before = files()?;
-    let commands = ["cman service add ip --address 10.77.0.50", "cman run job -- touch ran"];
-    let others = ["cman node drain n2", "cman witness add file:///root/witness"];
-    for command in commands.into_iter().chain(others) {
-        expect_words(&machines.run(1, &format!("! {command} 2>&1"))?, &["n3", "level"])?;
-        ensure!(files()? == before, "`{command}` has changed a file");
+    ensure!(pacemaker::holder(&machines, &workers)? == holder, "the address has moved");
+    for worker in workers {
+        machines.repeat(worker, "cman wait --quorum --timeout 1", WAIT_MAX)?;
     }
-    machines.run(1, "test ! -e ran && ! ping -c 1 -W 1 10.77.0.50")?;
-
-    // With the last node upgraded, the service and the job work.
-    upgrade(3)?;
-    machines
-        .run(1, &format!("{} && rm ran && ping -c 1 10.77.0.50", commands.join(" && ")))
-        .map(drop)
+    machines.run_on(&workers, RUNS_NOTHING_OLD)?;
+    machines.run_on(&workers, NOBODY_WAS_FENCED)?;
+    machines.run(1, "stonith_admin --history '*' >history\n! grep -E 'n[123]' history")?;
+    machines.ensure_no_reset()
 }
 
-/// A new cluster begins at a higher feature level than release 0.2.0 supports, unless `cman init`
-/// is told otherwise (CF-10).
 #[test]
-fn from_0_2_0_a_machine_joins_a_new_cluster_only_at_level_1() -> Result<()> {
-    let machines = Machines::boot_new(2)?;
-    machines.install(&[1], &from_environment(PACKAGE)?)?;
-    machines.install(&[2], &from_environment(RELEASE)?)?;
-    let join = machines.run(1, "cman init alpha n1 n2 | tail -n 1")?;
-    let refusal = machines.run(2, &format!("! {} 2>&1", join.trim()))?;
-    expect_words(&refusal, &["supports levels up to 1", "install the release"])?;
-    machines.run(2, "test ! -e /etc/cluster/cluster.conf && test ! -e /etc/cluster/cman.key")?;
-
-    machines.run(1, "cman --yes reset")?;
-    let join = machines.run(1, "cman init alpha n1 n2 --feature-level 1 | tail -n 1")?;
-    machines.run(2, &join)?;
-    wait_for_members(&machines, 2)
-}
-
-/// Release 0.1.0 speaks another version of the protocol, so it cannot be upgraded node by node.
-#[test]
-fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
-    let machines = cluster_of_release(&from_environment(STOP_RELEASE)?)?;
-    let all = machines.all();
-    let new = from_environment(PACKAGE)?;
+fn from_the_last_release_the_stored_state_is_kept_and_its_programs_still_work() -> Result<()> {
+    let machines = cluster_of_release(&from_environment(RELEASE)?)?;
     let before = StateBeforeUpgrade::record(&machines)?;
 
-    // A single upgraded node cannot join, and names both versions and the remedy.
-    machines.install(&[3], &new)?;
-    // The restart itself fails if the daemon is refused before it has reported its start.
-    machines.run(3, "systemctl restart cman || true")?;
-    // This variable has the numbers of the two protocol versions.
-    let versions = std::env::var(STOP_WIRE_VERSIONS)?;
-    let log = "journalctl --output=cat --unit=cman";
-    let is_advice = |line: &str| {
-        let words: Vec<_> = line.split(|c: char| !c.is_alphanumeric()).collect();
-        versions.split(' ').chain(["stop"]).all(|word| words.contains(&word))
-    };
-    let advised = machines.wait("the upgraded node advises a stop of all nodes", TIMEOUT, || {
-        Ok(machines.run(3, log)?.lines().any(is_advice))
-    });
-    advised.with_context(|| machines.run(3, log).unwrap_or_default())?;
-    wait_for_members(&machines, 2)?;
-    machines.run(3, "! cman_tool wait --quorum --timeout 1")?;
+    follow_upgrade_steps(&machines, &machines.all())?;
 
-    machines.run_on(&all, "systemctl stop cman")?;
-    machines.install(&[1, 2], &new)?;
-    machines.run_on(&all, "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
     // The daemon would have renamed a state file that it cannot read.
-    machines.run_on(&all, "! ls /var/lib/cman/*.unreadable")?;
+    machines.run_on(&machines.all(), "! ls /var/lib/cman/*.unreadable")?;
     before.check_after_upgrade(&machines)
+}
+
+#[test]
+fn from_another_wire_version_three_nodes_survive_an_upgrade_node_by_node() -> Result<()> {
+    upgrade_node_by_node(3)
+}
+
+#[test]
+fn from_another_wire_version_a_pair_with_a_witness_survives_an_upgrade_node_by_node() -> Result<()>
+{
+    upgrade_node_by_node(2)
+}
+
+/// Plays an administrator who has not read the changelog, and carries on although the commands of
+/// the rolling upgrade fail (R-243).
+fn upgrade_node_by_node(count: usize) -> Result<()> {
+    let (database, watch) = database_of_release(count)?;
+    let machines = &database.machines;
+    copy_new_package(machines, database.servers())?;
+
+    for server in 1..count {
+        let upgrade = machines.run(server, &rolling_commands_without_check(server)?);
+        ensure!(upgrade.is_err(), "n{server} has got quorum beside the older nodes");
+
+        let upgraded: Vec<_> = (1..=server).collect();
+        let older: Vec<_> = (server + 1..=count).collect();
+        expect_both_sides_name_the_cause(machines, &upgraded, &older)?;
+        // Without a single node, the older ones still have quorum.
+        if server == 1 {
+            database.wait_for_row()?;
+        }
+        watch.ensure_none(TRACES)?;
+    }
+    machines.run(count, &rolling_commands_without_check(count)?)?;
+
+    wait_until_healthy(&database)?;
+    database.wait_for_row()?;
+    database.holder()?;
+    database.check_rows()?;
+    ensure_no_fencing(&database)?;
+    watch.ensure_none(TRACES)
+}
+
+/// The manual's commands for a rolling upgrade, except for the first one. From the second node on,
+/// that would warn of the outage, and prevent the others.
+fn rolling_commands_without_check(machine: usize) -> Result<String> {
+    let commands = page::upgrade_commands(&Lab::name(machine))?;
+    let (check, rest) = commands.split_once('\n').context("there is only one command")?;
+    ensure!(check.contains("config explain"), "the commands begin with `{check}`");
+    Ok(rest.to_owned())
+}
+
+fn expect_both_sides_name_the_cause(
+    machines: &Machines,
+    upgraded: &[usize],
+    older: &[usize],
+) -> Result<()> {
+    for &machine in upgraded {
+        machines.run(machine, "systemctl is-active cman")?;
+        machines.repeat(machine, "cman status | grep 'runs an older release'", TIMEOUT)?;
+        machines.repeat(machine, "cman check | grep 'incompatible releases'", TIMEOUT)?;
+        machines.run(machine, "journalctl --unit=cman | grep 'has wire version'")?;
+    }
+
+    // Among the older nodes, only the coordinator deals with nodes that want to join.
+    let names_cause =
+        |&machine: &usize| machines.run(machine, "cman status | grep 'wire version'").is_ok();
+    machines.wait("an older node names the cause", TIMEOUT, || Ok(older.iter().any(names_cause)))
+}
+
+/// Runs PostgreSQL with power switches and watchdogs on the release, under a client that writes.
+fn database_of_release(servers: usize) -> Result<(Database, OverlapWatch)> {
+    let database = Database::prepare(&from_environment(BASE)?, servers)?;
+    let watch = OverlapWatch::start(&database.machines, database.servers());
+    database.start_cman(&from_environment(RELEASE)?)?;
+    database.add_watchdogs()?;
+    database.begin_writing()?;
+    wait_until_healthy(&database)?;
+    Ok((database, watch))
+}
+
+/// Follows the guide for Pacemaker with the release. The cluster has the lowest feature level, like
+/// one that pcs has created with that release.
+fn set_up_pacemaker_of_release(machines: &Machines) -> Result<()> {
+    let workers = pacemaker::WORKERS;
+    machines.install(&workers, &from_environment(RELEASE)?)?;
+    machines.run_on(&workers, pacemaker::AS_INSTALLED)?;
+    machines.run_on(&workers, FAKE_WATCHDOG)?;
+    // A release without feature levels does not have the option.
+    let level = "$(cman init --help | grep -q -e --feature-level && echo --feature-level 1)";
+    let invitations = machines.run(1, &format!("cman init alpha n1 n2 n3 {level}"))?;
+    let lines = invitations.lines().filter(|line| line.contains("cman join"));
+    for (machine, line) in (2..).zip(lines) {
+        machines.run(machine, line)?;
+    }
+    wait_for_members(machines, workers.len())?;
+
+    let sections = pacemaker::guide("pacemaker.md")?;
+    let (_after_failure, setup) = sections.split_last().context("the guide is empty")?;
+    for section in setup {
+        pacemaker::follow(machines, section)?;
+        pacemaker::wait(machines, 1, pacemaker::ALL_ONLINE)?;
+    }
+    Ok(())
+}
+
+fn copy_new_package(machines: &Machines, nodes: &[usize]) -> Result<()> {
+    for &machine in nodes {
+        machines.copy(machine, &from_environment(PACKAGE)?, "root")?;
+    }
+    Ok(())
+}
+
+/// Upgrades a cluster without Pacemaker to this build, with a stop of all nodes.
+fn follow_upgrade_steps(machines: &Machines, nodes: &[usize]) -> Result<()> {
+    copy_new_package(machines, nodes)?;
+    let has_pacemaker = false;
+    for step in page::upgrade_steps(has_pacemaker)? {
+        machines.run_on(nodes, &step.typed("")).with_context(|| format!("in {:?}", step.title))?;
+    }
+    Ok(())
+}
+
+/// Checks that no power switch was used, and that no watchdog has reset its machine.
+fn ensure_no_fencing(database: &Database) -> Result<()> {
+    let machines = &database.machines;
+    machines.run(1, "! grep -s . /mnt/shared/fence-attempts")?;
+    machines.run_on(database.servers(), NOBODY_WAS_FENCED)?;
+    machines.ensure_no_reset()
 }
 
 /// Forms a cluster of three with this package. It then changes the configuration and the votes, so
@@ -253,20 +291,6 @@ fn cluster_of_release(package: &Path) -> Result<Machines> {
     machines.run(1, "ccs_tool addfence apc fence_apc ip=10.0.9.1")?;
     machines.run(1, "for node in n1 n2 n3; do cman_tool votes -v 2 -n $node; done")?;
     Ok(machines)
-}
-
-/// Separates a machine from the others until both sides have noticed it.
-fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
-    let others: Vec<_> = machines.all().into_iter().filter(|other| *other != lost).collect();
-    let are_two = "test $(cman_tool nodes | grep -c ' M ') = 2";
-    without_loss_of_quorum(machines, lost, |machines| {
-        machines.lab_mut().partition(&[&[lost], &others])?;
-        machines.wait("both sides have noticed the cut", TIMEOUT, || {
-            let is_alone = machines.run(lost, "cman_tool status | grep 'Activity blocked'").is_ok();
-            Ok(is_alone && machines.run_on(&others, are_two).is_ok())
-        })?;
-        machines.lab_mut().heal()
-    })
 }
 
 /// A client on each machine. They are in one process group, send messages all the time, and record
