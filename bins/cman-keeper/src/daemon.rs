@@ -132,6 +132,6 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
 /// (OU-07). That rules out the failback of every service, because moving one service can also move
 /// another one that requires its unit.
 fn has_overlap(daemon: &mut Connection) -> Result<bool, Error> {
-    let problems = daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+    let problems = daemon.diagnosis()?.problems;
     Ok(problems.iter().any(|problem| problem.code == ProblemCode::ServiceOverlap))
 }

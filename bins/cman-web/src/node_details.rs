@@ -29,7 +29,7 @@ pub(crate) struct Details {
 
 /// The details by node id.
 pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32, Details> {
-    // An older daemon does not have these.
+    // The page is still useful without these details.
     let status = daemon.fencing_status().ok();
     let open = daemon.open_fencings().unwrap_or_default();
     let details = |node: &NodeStatus| {
@@ -59,8 +59,6 @@ fn fencing_text(
         Standing::Member if fencing.is_fenced_member => Some("fenced, but runs"),
         // A node that is alone cannot tell whether others could fence it.
         Standing::Member if redundancy.members.len() < 2 => None,
-        // An older daemon sends no diagnosis, so the facts for `readiness` are missing.
-        Standing::Member if !overview.has_codes => None,
         Standing::Member => Some(readiness(redundancy, fencing.node)),
         _ => {
             let open = open.iter().find(|open| open.node == fencing.node);

@@ -15,7 +15,7 @@ use crate::{
     session::Session,
     trial::{self, Abandoned},
 };
-use cman_client::{Error, ipc::ErrorCode};
+use cman_client::Error;
 use cman_config::{Parsed, WitnessConfig};
 use cman_types::{ConfigId, witness::Question};
 use cman_witness_log::{ProblemKind, Report};
@@ -81,12 +81,10 @@ pub(crate) fn run(run_dir: &Path) -> ! {
     loop {
         if let Err(error) = serve(run_dir) {
             let text = error.to_string();
-            // It is not worth logging that the daemon has stopped, or is too old to support a
-            // witness.
+            // It is not worth logging that the daemon has stopped.
             let is_expected = error.downcast_ref::<Error>().is_some_and(|error| {
                 error.is_not_running()
                     || matches!(error, Error::Closed | Error::NotListening { .. })
-                    || error.code() == Some(ErrorCode::Unsupported)
             });
             if !is_expected && text != last_error {
                 log(&text);

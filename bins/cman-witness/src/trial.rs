@@ -39,8 +39,7 @@ const STEP_INTERVAL: Duration = Duration::from_millis(1);
 /// The interval before the first race, when the other nodes may not have begun the trial yet.
 const FIRST_STEP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The contents of samples. They must not change, because nodes of different releases may run a
-/// trial together.
+/// The contents of samples. All nodes in a trial must use the same ones.
 const RACE: &[u8] = b"race\n";
 const NOTE: &[u8] = b"note\n";
 

@@ -15,10 +15,7 @@ use crate::config::{obeyed_files, pause_risk};
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
-    ipc::{
-        ErrorCode, Event, NetworkPath, diagnosis::Redundancy, event::ConfigEvent, nodes::NodeState,
-        problems::ProblemCode,
-    },
+    ipc::{NetworkPath, diagnosis::Redundancy, nodes::NodeState, problems::ProblemCode},
 };
 use cman_config::{
     Diagnostic, Diagnostics, Parsed, Severity,
@@ -175,10 +172,6 @@ impl Cluster {
                 let (bytes, source) = self.fallback_configuration()?;
                 (bytes, Some(format!("You are not root, so this uses {source}.")))
             }
-            Err(error) if is_unsupported(&error) => {
-                let (bytes, source) = self.fallback_configuration()?;
-                (bytes, Some(format!("{error}\nSo this is {source}.")))
-            }
             Err(error) => return Err(error.into()),
         };
 
@@ -303,12 +296,11 @@ impl Cluster {
         };
 
         // Check that the change is based on the present configuration. The file stands in for that
-        // if no daemon runs here, or if its release is too old to hand out its configuration.
+        // if no daemon runs here.
         let previous = if self.file.exists() { Some(read(&self.file)?) } else { None };
-        let present = match daemon.as_mut().map(Connection::configuration) {
-            Some(Ok(in_force)) => Some(in_force),
-            Some(Err(error)) if !is_unsupported(&error) => return Err(error.into()),
-            _ => previous.clone(),
+        let present = match &mut daemon {
+            Some(daemon) => Some(daemon.configuration()?),
+            None => previous.clone(),
         };
         if !is_same(present.as_deref(), old) {
             return Err(SubmitError::new(
@@ -420,7 +412,7 @@ impl Cluster {
         // A node without quorum keeps listing silent nodes as members for a while, but
         // their votes do not count.
         if !status.quorum.quorate
-            && let Ok(Some(diagnosis)) = daemon.diagnosis()
+            && let Ok(diagnosis) = daemon.diagnosis()
         {
             for problem in diagnosis.problems {
                 if let (ProblemCode::NodeSilent, Some(node)) = (problem.code, problem.node) {
@@ -438,11 +430,11 @@ impl Cluster {
     }
 
     /// The facts from which the effect of losing a node is computed. Returns `None` if no daemon
-    /// runs here, if it has no members yet, or if its release is too old to report these facts.
+    /// runs here, or if it has no members yet.
     #[must_use]
     pub(crate) fn redundancy(&self) -> Option<Redundancy> {
         let mut daemon = self.connect_to_read().ok()?;
-        let redundancy = daemon.diagnosis().ok()??.redundancy;
+        let redundancy = daemon.diagnosis().ok()?.redundancy;
         if redundancy.members.is_empty() { None } else { Some(redundancy) }
     }
 }
@@ -617,27 +609,9 @@ pub(crate) fn new_problems<'a>(
 /// Returns the daemon's message if a part of the configuration in force takes effect only after a
 /// restart. If the daemon does not answer, returns `None`, because the change has still succeeded.
 pub(crate) fn restart_needed(daemon: &mut Connection) -> Option<String> {
-    if let Some(diagnosis) = daemon.diagnosis().ok()? {
-        let wanted = (ProblemCode::ConfigNeedsRestart, Some(daemon.status().ok()?.node));
-        let mut problems = diagnosis.problems.into_iter();
-        return Some(problems.find(|problem| (problem.code, problem.node) == wanted)?.text);
-    }
-
-    // A daemon up to release 0.3.0 has no diagnosis. If it needs a restart, it repeats the text of
-    // its last configuration event as an alarm. Events with `other` are about the configuration of
-    // another node, and are skipped.
-    let alarms = daemon.status().ok()?.alarms;
-    let events = daemon.past_events().ok()?;
-    let announced = events.into_iter().rev().find_map(|event| match event.event {
-        Event::Config(ConfigEvent { other: None, text, .. }) => Some(text),
-        _ => None,
-    })?;
-    if alarms.contains(&announced) { Some(announced) } else { None }
-}
-
-/// Whether the daemon is of an earlier release, which does not know the request.
-fn is_unsupported(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::Unsupported)
+    let wanted = (ProblemCode::ConfigNeedsRestart, Some(daemon.status().ok()?.node));
+    let mut problems = daemon.diagnosis().ok()?.problems.into_iter();
+    Some(problems.find(|problem| (problem.code, problem.node) == wanted)?.text)
 }
 
 /// An error of the daemon with the advice for it.

@@ -58,8 +58,7 @@ pub fn device(reply: Reply) -> Result<Option<DeviceStatus>, Errno> {
     match reply {
         Reply::Device(device) => Ok(Some(device)),
         Reply::Error(error) => match CallKind::Query.errno(error.code) {
-            // An older daemon has no quorum devices.
-            Errno::NOENT | Errno::OPNOTSUPP => Ok(None),
+            Errno::NOENT => Ok(None),
             errno => Err(errno),
         },
         _ => Err(Errno::IO),

@@ -35,10 +35,6 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// within 20 s.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The former name of [`REPLY_TIMEOUT`].
-#[deprecated(since = "0.1.0", note = "renamed to REPLY_TIMEOUT")]
-pub const PATIENCE: Duration = REPLY_TIMEOUT;
-
 /// One of the daemon's sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Socket {
@@ -146,12 +142,6 @@ impl Connection {
         self.reply_timeout = timeout;
     }
 
-    /// The former name of [`set_reply_timeout`](Self::set_reply_timeout).
-    #[deprecated(since = "0.1.0", note = "renamed to set_reply_timeout")]
-    pub const fn set_patience(&mut self, timeout: Duration) {
-        self.set_reply_timeout(timeout);
-    }
-
     /// The state of this node and its cluster.
     pub fn status(&mut self) -> Result<StatusReply, Error> {
         match self.request(Request::Status)? {
@@ -169,9 +159,6 @@ impl Connection {
     }
 
     /// The paths to the other members, over each link.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn network_paths(&mut self) -> Result<NetworkPathsReply, Error> {
         match self.request(Request::NetworkPaths)? {
             Reply::NetworkPaths(paths) => Ok(paths),
@@ -180,9 +167,6 @@ impl Connection {
     }
 
     /// The daemon's counters of messages, since the current view began.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn daemon_metrics(&mut self) -> Result<DaemonMetrics, Error> {
         match self.request(Request::DaemonMetrics)? {
             Reply::DaemonMetrics(counters) => Ok(counters),
@@ -191,9 +175,6 @@ impl Connection {
     }
 
     /// Which release of cman each member runs. A member that has just joined may be missing.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn releases(&mut self) -> Result<Vec<NodeRelease>, Error> {
         match self.request(Request::Releases)? {
             Reply::Releases(releases) => Ok(releases),
@@ -288,11 +269,7 @@ impl Connection {
     /// to 30 s. This ends that wait, and returns after the next view. It has no effect if the node
     /// is not waiting. Admin socket only.
     pub fn remove_silent_members(&mut self) -> Result<(), Error> {
-        match self.execute_within(Request::RemoveSilent, None) {
-            // An older daemon never waits for such members, so there is nothing to do.
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(()),
-            result => result,
-        }
+        self.execute_within(Request::RemoveSilent, None)
     }
 
     /// Changes the votes of a node, or of this node if `node` is `None`. Returns when the new votes
@@ -331,17 +308,9 @@ impl Connection {
         }
     }
 
-    /// The events that this node and the other members remember, this node's first. A daemon of an
-    /// earlier release knows only its own.
+    /// The events that this node and the other members remember, this node's first.
     pub fn member_events(&mut self) -> Result<Vec<MemberRecords>, Error> {
-        let mut reply = match self.request(Request::MemberEvents) {
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-                let node = self.status()?.node;
-                let events = self.past_events()?;
-                return Ok(vec![MemberRecords { node, events: Some(events) }]);
-            }
-            reply => reply?,
-        };
+        let mut reply = self.request(Request::MemberEvents)?;
 
         // For each member the daemon sends a reply that names it, followed by its events. `Done`
         // ends the list.
@@ -362,17 +331,11 @@ impl Connection {
     }
 
     /// The configuration in force, as a file. Admin socket only.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn configuration(&mut self) -> Result<Vec<u8>, Error> {
         self.request_file(Request::Configuration)
     }
 
     /// The configuration in force with `***` in place of its secrets and comments, on any socket.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn redacted_configuration(&mut self) -> Result<Vec<u8>, Error> {
         self.request_file(Request::RedactedConfiguration)
     }
@@ -419,11 +382,11 @@ impl Connection {
         self.receive_reply(Some(self.reply_timeout))
     }
 
-    /// Returns `None` if the object does not exist, or an older daemon does not know the request.
+    /// Returns `None` if the object does not exist.
     fn look_up(&mut self, request: ClassicRequest) -> Result<Option<Reply>, Error> {
         let reply = self.request(Request::Classic(request));
         match reply.as_ref().err().and_then(Error::code) {
-            Some(ErrorCode::NotFound | ErrorCode::Unsupported) => Ok(None),
+            Some(ErrorCode::NotFound) => Ok(None),
             _ => reply.map(Some),
         }
     }

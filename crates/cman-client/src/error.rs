@@ -171,9 +171,14 @@ impl Error {
             Self::MessageTooLong { .. } => "Send it in pieces.".to_owned(),
             Self::NotJoined { .. } => "Join it first.".to_owned(),
             Self::Unread => "Receive them, and try again.".to_owned(),
-            Self::Malformed { .. } | Self::NoGroups | Self::Unexpected => {
-                "Check that the tool and the daemon come from the same release.".to_owned()
-            }
+            Self::Malformed { .. }
+            | Self::NoGroups
+            | Self::Unexpected
+            | Self::Refused(ErrorReply {
+                code: ErrorCode::Unsupported | ErrorCode::Version, ..
+            }) => "This program and the daemon may come from different releases. If cman has been \
+                 upgraded, restart it to complete the upgrade: see \"Releases\" in the manual."
+                .to_owned(),
             Self::Refused(reply) => reply.advice.clone(),
             Self::Io { .. } | Self::Lease { .. } | Self::Unsendable { .. } => String::new(),
         }

@@ -6,10 +6,13 @@
 
 use cman_ipc::{
     Decoder, GroupConfig, GroupEvent, GroupMessage, ListedGroup, Message, NodeStatus, Reply,
-    Request, StatusReply, Welcome, encode,
+    Request, StatusReply, Welcome,
+    diagnosis::{Diagnosis, Redundancy, VoteCount},
+    encode,
     hello::{Channel, Session, Ticket, VERSIONS},
     nodes::NodeState,
     paths,
+    problems::{Problem, ProblemCode},
     reply::GroupListChunk,
     status::{
         DaemonStatus, LeasePromise, LinkStatus, QuorumStatus, RejectedDatagrams, State, ViewStatus,
@@ -85,24 +88,6 @@ impl FakeDaemon {
                 let _gone_already = stream.shutdown(Shutdown::Both);
             }
         }
-    }
-
-    /// The former name of [`send_event`](Self::send_event).
-    #[deprecated(since = "0.1.0", note = "renamed to send_event")]
-    pub fn tell(&self, message: &Message) -> io::Result<()> {
-        self.send_event(message)
-    }
-
-    /// The former name of [`send_event_bytes`](Self::send_event_bytes).
-    #[deprecated(since = "0.1.0", note = "renamed to send_event_bytes")]
-    pub fn tell_bytes(&self, bytes: &[u8]) -> io::Result<()> {
-        self.send_event_bytes(bytes)
-    }
-
-    /// The former name of [`disconnect_all`](Self::disconnect_all).
-    #[deprecated(since = "0.1.0", note = "renamed to disconnect_all")]
-    pub fn hang_up(&self) {
-        self.disconnect_all();
     }
 }
 
@@ -242,10 +227,17 @@ pub fn member_node(id: NodeId, name: &str) -> NodeStatus {
     }
 }
 
-/// The former name of [`single_node`].
-#[deprecated(since = "0.1.0", note = "renamed to single_node")]
-pub fn alone(pid: u32) -> impl Fn(Request) -> Vec<Message> + Send + Sync + 'static {
-    single_node(pid)
+/// A diagnosis that fits this status and these nodes. Each alarm of the status becomes a problem
+/// with the code `other`.
+#[must_use]
+pub fn diagnosis(status: &StatusReply, nodes: &[NodeStatus]) -> Diagnosis {
+    let problems = status.alarms.iter().map(|alarm| Problem::new(ProblemCode::Other, alarm));
+    let members = nodes.iter().filter(|node| node.state == NodeState::Member);
+    let (members, votes) = members.map(|node| (node.id, node.votes)).unzip();
+
+    let counts = vec![VoteCount { votes, needed: status.quorum.needed }];
+    let redundancy = Redundancy { members, counts, ..Redundancy::default() };
+    Diagnosis { problems: problems.collect(), redundancy, ..Diagnosis::default() }
 }
 
 fn accept_all(listener: &UnixListener, answer: &Arc<Answer>, connections: &Arc<TicketConnections>) {

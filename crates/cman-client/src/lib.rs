@@ -68,20 +68,3 @@ pub use split_connection::{EventConnection, RequestConnection};
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
-
-/// The former name of [`EventConnection`].
-#[deprecated(since = "0.1.0", note = "renamed to EventConnection")]
-pub type EventLine = EventConnection;
-
-/// The former name of [`RequestConnection`].
-#[deprecated(since = "0.1.0", note = "renamed to RequestConnection")]
-pub type Calls = RequestConnection;
-
-/// The former names of [`split_connection`].
-#[deprecated(since = "0.1.0", note = "renamed to split_connection")]
-pub mod calls {
-    pub use crate::split_connection::{
-        EventConnection as EventLine, PendingReply as Asking, PendingSend as Sending, Progress,
-        RETRY_PAUSE as AGAIN_AFTER, RequestConnection as Calls, Wait,
-    };
-}

@@ -135,8 +135,8 @@ impl RequestConnection {
     }
 
     /// Sends all later requests through memory that the daemon shares with this process. So a
-    /// program that sends many messages needs few system calls. Daemons of earlier releases do not
-    /// offer this; the connection then stays as it is.
+    /// program that sends many messages needs few system calls. If the daemon cannot provide the
+    /// memory, the connection stays as it is.
     ///
     /// # Errors
     /// The connection is unusable.
@@ -182,7 +182,7 @@ impl RequestConnection {
     /// connections.
     ///
     /// # Errors
-    /// [`Error::Unexpected`] when the daemon sent no ticket, because its release is older.
+    /// [`Error::Unexpected`] when the daemon sent no ticket.
     pub fn ticket(&self) -> Result<Ticket, Error> {
         let ticket = self.welcome.session.and_then(|Session { ticket, .. }| ticket);
         ticket.ok_or(Error::Unexpected)
@@ -236,24 +236,6 @@ impl RequestConnection {
     /// Fails when the request is too long.
     pub fn begin_send(&self, request: Request) -> Result<PendingSend<'_>, Error> {
         PendingSend::new(self, request)
-    }
-
-    /// The former name of [`request`](Self::request).
-    #[deprecated(since = "0.1.0", note = "renamed to request")]
-    pub fn ask(&self, request: Request) -> Result<Reply, Error> {
-        self.request(request)
-    }
-
-    /// The former name of [`begin_request`](Self::begin_request).
-    #[deprecated(since = "0.1.0", note = "renamed to begin_request")]
-    pub fn asking(&self, request: Request) -> Result<PendingReply<'_>, Error> {
-        self.begin_request(request)
-    }
-
-    /// The former name of [`begin_send`](Self::begin_send).
-    #[deprecated(since = "0.1.0", note = "renamed to begin_send")]
-    pub fn sending(&self, request: Request) -> Result<PendingSend<'_>, Error> {
-        self.begin_send(request)
     }
 
     /// Returns whether the daemon or this side closed the connection. Never blocks.

@@ -70,7 +70,7 @@ pub struct Announced {
     pub prepared_for: Option<u64>,
     /// The waits that long timeouts cause on the member.
     pub waits: Waits,
-    /// The checksum of its records of service outages; `None` for a release that records none.
+    /// The checksum of its records of service outages, once it has announced them.
     pub outage_digest: Option<u32>,
 }
 

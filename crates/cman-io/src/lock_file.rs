@@ -1,8 +1,6 @@
 //! Lock files, which keep two daemons from using the same directory.
 //!
-//! Whoever can open a file can lock it, so only its owner has access to a lock file. Releases up to
-//! 0.6.0 let everybody read theirs. Changing the mode of such a file would not help against a user
-//! who has it open already, so the file is replaced.
+//! Whoever can open a file can lock it, so only its owner has access to a lock file.
 
 use crate::regular_file::{self, if_exists};
 use rustix::{
@@ -29,9 +27,6 @@ pub struct LockFile {
 /// An attempt is repeated if another process removes or replaces the file at the same moment.
 const ATTEMPTS_MAX: u32 = 100;
 const MODE: u32 = 0o600;
-/// The permissions that let other users read a file, and those that let them enter a directory.
-const OTHERS_READ: u32 = 0o044;
-const OTHERS_ENTER: u32 = 0o011;
 
 /// The reason why a directory could not be locked.
 #[derive(Debug, thiserror::Error)]
@@ -66,28 +61,17 @@ impl LockFile {
         let io = |source| LockError::Io { path: path.to_owned(), source };
         for _ in 0..ATTEMPTS_MAX {
             let Some((mut file, created)) = open(path).map_err(io)? else { continue };
-            let is_locked = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => true,
-                Err(Errno::WOULDBLOCK) => false,
+            match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+                Ok(()) => {}
+                Err(Errno::WOULDBLOCK) => {
+                    return Err(LockError::Held {
+                        path: path.to_owned(),
+                        pid: read_pid(&mut file),
+                    });
+                }
                 Err(error) => return Err(io(error.into())),
-            };
-            // If another user has locked a readable old file, that does not count.
-            if !is_locked && !is_held_by_stranger(&mut file, path) {
-                return Err(LockError::Held { path: path.to_owned(), pid: read_pid(&mut file) });
             }
             if !is_at(&file, path).map_err(io)? {
-                continue;
-            }
-
-            if !created && is_open_to_others(&file, path) {
-                match Self::replace(&file, path) {
-                    Ok(Some(lock)) => return Ok(lock),
-                    Ok(None) => continue,
-                    // On a full disk, for example, the old file is better than none.
-                    Err(LockError::Io { .. }) if is_locked => {}
-                    Err(error) => return Err(error),
-                }
-            } else if !is_locked {
                 continue;
             }
 
@@ -101,20 +85,6 @@ impl LockFile {
             };
         }
         Err(io(io::ErrorKind::ResourceBusy.into()))
-    }
-
-    /// Puts a new, locked file in the place of `old`. Returns `None` if another process has done so
-    /// first. The lock of the new file keeps two processes from doing this at the same time.
-    fn replace(old: &File, path: &Path) -> Result<Option<Self>, LockError> {
-        let io = |source| LockError::Io { path: path.to_owned(), source };
-        let mut new_path = path.as_os_str().to_owned();
-        new_path.push(".new");
-        let new = Self::acquire(Path::new(&new_path))?;
-        if !is_at(old, path).map_err(io)? {
-            return new.discard().map(|()| None).map_err(io);
-        }
-        std::fs::rename(&new.path, path).map_err(io)?;
-        Ok(Some(Self { path: path.to_owned(), created: false, file: new.file }))
     }
 
     fn write_pid(&mut self) -> io::Result<()> {
@@ -144,26 +114,8 @@ pub fn is_abandoned(path: &Path) -> bool {
     let Ok(mut file) = regular_file::open(path) else { return false };
     // The owner writes its id after it has the lock, so this test never keeps it from getting it.
     read_pid(&mut file).is_some()
-        && (flock(&file, FlockOperation::NonBlockingLockShared).is_ok()
-            || is_held_by_stranger(&mut file, path))
+        && flock(&file, FlockOperation::NonBlockingLockShared).is_ok()
         && is_at(&file, path).unwrap_or(false)
-}
-
-/// Whether other users can reach the file and read it, and so could lock it.
-fn is_open_to_others(file: &File, path: &Path) -> bool {
-    let directory = path.with_file_name(".").metadata();
-    file.metadata().is_ok_and(|file| file.mode() & OTHERS_READ != 0)
-        && directory.is_ok_and(|directory| directory.mode() & OTHERS_ENTER != 0)
-}
-
-/// Whether a file that is locked was locked by a user who can only read it. A rightful holder has
-/// written its process id into the file, and runs as the owner of the file.
-fn is_held_by_stranger(file: &mut File, path: &Path) -> bool {
-    if !is_open_to_others(file, path) {
-        return false;
-    }
-    let holder = read_pid(file).and_then(|pid| std::fs::metadata(format!("/proc/{pid}")).ok());
-    holder.is_none_or(|holder| file.metadata().is_ok_and(|file| file.uid() != holder.uid()))
 }
 
 /// Opens the file and returns whether it was created; `None` if it was removed at the same time.
@@ -201,43 +153,14 @@ fn read_pid(file: &mut File) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs::Permissions, os::unix::fs::PermissionsExt, sync::atomic::Ordering::SeqCst};
-
-    /// Creates a lock file as release 0.6.0 did, and locks it.
-    fn hold_readable_file(path: &Path, content: &str) -> File {
-        std::fs::set_permissions(path.parent().unwrap(), Permissions::from_mode(0o755)).unwrap();
-        std::fs::write(path, content).unwrap();
-        std::fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
-        let file = File::open(path).unwrap();
-        flock(&file, FlockOperation::LockExclusive).unwrap();
-        file
-    }
-
-    #[test]
-    fn a_readable_file_is_replaced_if_the_process_in_it_has_ended() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        let _stranger = hold_readable_file(&path, &i32::MAX.to_string());
-        assert!(is_abandoned(&path));
-
-        let _lock = LockFile::acquire(&path).unwrap();
-        assert_eq!(path.metadata().unwrap().mode() & 0o777, MODE);
-        assert!(matches!(LockFile::acquire(&path), Err(LockError::Held { .. })));
-    }
-
-    #[test]
-    fn a_program_of_an_earlier_release_keeps_its_lock() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        let _holder = hold_readable_file(&path, &std::process::id().to_string());
-        assert!(matches!(LockFile::acquire(&path), Err(LockError::Held { pid: Some(_), .. })));
-    }
+    use std::sync::atomic::Ordering::SeqCst;
 
     #[test]
     fn second_process_learns_the_owner_and_gets_the_lock_later() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let first = LockFile::acquire(&path).unwrap();
+        assert_eq!(path.metadata().unwrap().mode() & 0o777, MODE);
         match LockFile::acquire(&path) {
             Err(LockError::Held { pid, .. }) => assert_eq!(pid, Some(std::process::id())),
             other => panic!("{other:?}"),

@@ -3,8 +3,7 @@
 //! content.
 //!
 //! The file consists of the line `cman-memory-1`, the hash of the cluster's name (8 bytes), the
-//! content, and the CRC-32 of all that (4 bytes). It is separate from the state file, so that
-//! earlier releases can still read the state file.
+//! content, and the CRC-32 of all that (4 bytes).
 
 use crate::{regular_file, replace_file};
 use std::{

@@ -260,7 +260,7 @@ mod tests {
             format!("version 2\ncluster 5\n{numbers}\nvotes {votes}\nabstains no\nboot b\n");
         let with_votes = StoredState { cluster: 5, ..with_votes };
         assert_eq!(parsed(&second), with_votes);
-        assert_eq!(with_votes.to_text(), with_checksum(&second), "release 0.2.0 reads this");
+        assert_eq!(with_votes.to_text(), with_checksum(&second));
     }
 
     ///

@@ -19,7 +19,7 @@ const CUT_OFF: &str = "its storage has locked it out; reboot it, or run `cman fe
 const STILL_FENCES: &str = "it can fence each member, but ";
 
 /// The result of the fence service's check of its own node (FR-12). It is sent as the text that
-/// `Display` writes, so that earlier releases can read it too.
+/// `Display` writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CheckResult {
     /// Nothing is wrong.

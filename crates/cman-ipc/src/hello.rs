@@ -119,7 +119,7 @@ pub struct Welcome {
     pub version: u16,
     /// The process id of the daemon.
     pub pid: u32,
-    /// The release of the daemon, such as `0.1.0`.
+    /// The release of the daemon, such as `1.2.3`.
     pub release: String,
     /// The data that clients of groups need. A daemon without groups does not send it.
     pub session: Option<Session>,

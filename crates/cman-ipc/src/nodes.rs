@@ -21,7 +21,7 @@ pub struct NodeRelease {
     /// The node.
     #[serde(with = "ids::node")]
     pub node: NodeId,
-    /// Its release, such as `0.2.0`.
+    /// Its release, such as `1.2.3`.
     pub release: String,
 }
 

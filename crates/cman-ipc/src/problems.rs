@@ -237,9 +237,10 @@ mod tests {
         assert_eq!(read("invented-later"), Ok(ProblemCode::Other));
     }
 
+    /// A program can cast a code to a number.
     #[test]
-    fn the_last_code_of_each_release_keeps_its_number() {
-        assert_eq!(ProblemCode::Other as usize, 53, "0.4.0");
-        assert_eq!(ProblemCode::ServiceAtRisk as usize, 58, "0.5.0");
+    fn codes_keep_their_numbers() {
+        assert_eq!(ProblemCode::Other as usize, 53);
+        assert_eq!(ProblemCode::ServiceAtRisk as usize, 58);
     }
 }

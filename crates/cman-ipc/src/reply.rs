@@ -101,10 +101,6 @@ pub struct FileChunk {
     pub last: bool,
 }
 
-/// The former name of [`FileChunk`].
-#[deprecated(since = "0.1.0", note = "renamed to FileChunk")]
-pub type RecorderChunk = FileChunk;
-
 /// A part of the list of groups with members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupListChunk {
@@ -158,7 +154,7 @@ pub const CHUNK_MAX: usize = 64 << 10;
 /// The versions of the daemon and its configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionReply {
-    /// The release of the daemon, such as `0.1.0`.
+    /// The release of the daemon, such as `1.2.3`.
     pub release: String,
     /// The active version of the cluster configuration.
     pub config_version: u64,

@@ -264,7 +264,7 @@ pub struct RejectedDatagrams {
 pub struct DaemonStatus {
     /// Its process id.
     pub pid: u32,
-    /// Its release, such as `0.1.0`.
+    /// Its release, such as `1.2.3`.
     pub release: String,
     /// Its resident memory.
     pub rss_bytes: u64,

@@ -3,7 +3,7 @@
 //! Parts of a text come from clients or users, so control characters and line breaks are escaped. A
 //! *view* is a list of members that the nodes have agreed on.
 
-use crate::{history::name, older_daemons::with_names, time};
+use crate::{history::name, sentences::with_names, time};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
     event::{ChangeReason, ConfigEvent, NearMissEvent, ShutdownEvent, ViewEvent},

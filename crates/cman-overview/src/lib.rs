@@ -6,7 +6,7 @@
 //! | [`overview`] | collects what the daemon of this node knows |
 //! | [`output`] | the overview, with a verdict on the cluster's health, as text |
 //! | [`json`] | the same as JSON |
-//! | [`older_daemons`] | interprets the messages of daemons up to release 0.3.0 |
+//! | [`sentences`] | interprets the sentences of a daemon |
 //! | [`services`] | the state of each configured service |
 //! | [`copies`] | the state of the copies of a service that uses DRBD |
 //! | [`service_history`] | where each service ran, and its outages |
@@ -20,9 +20,9 @@ pub mod copies;
 pub mod events;
 pub mod history;
 pub mod json;
-pub mod older_daemons;
 pub mod output;
 pub mod overview;
+pub mod sentences;
 pub mod service_history;
 pub mod services;
 pub mod table;

@@ -171,8 +171,7 @@ fn problem(
     text.iter().map(|line| paint(line, colour)).chain(log).collect()
 }
 
-/// Releases up to 0.3.0 list the process groups in a line `Services:`. It remains for their
-/// scripts.
+/// Lists the process groups in a line `Services:`, which scripts may read.
 fn services_line(overview: &Overview) -> Option<String> {
     let list = match overview.groups() {
         Some(groups) if !groups.is_empty() => format!("{}\n  {NOT_SERVICES}", groups.join(", ")),
@@ -349,7 +348,7 @@ fn shorten(text: &str, columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{json::Json, tests::of_older_daemon};
+    use crate::{json::Json, tests::of_status};
     use cman_client::{
         fake_daemon::{member_node, member_status},
         ipc::{
@@ -379,7 +378,7 @@ mod tests {
         });
         let status = member_status(nodes[0].id);
         let events = vec![EventMessage { at: 1, monotonic_ns: 1, event }; events];
-        Overview { events, ..of_older_daemon(status, nodes) }
+        Overview { events, ..of_status(status, nodes) }
     }
 
     #[test]
@@ -477,18 +476,18 @@ mod tests {
             (text(&overview, None), json)
         };
 
-        let (text, json) = shown(["0.2.0", "0.2.0"]);
-        assert!(!text.contains("RELEASE") && !text.contains("0.2.0"), "{text}");
+        let (text, json) = shown(["1.2.0", "1.2.0"]);
+        assert!(!text.contains("RELEASE") && !text.contains("1.2.0"), "{text}");
         assert_eq!(json, [None, None, None]);
 
-        let (text, json) = shown(["0.2.0", "0.10.0-rc1"]);
+        let (text, json) = shown(["1.2.0", "0.10.0-rc1"]);
         for line in [
             "  NODE  STATE       RELEASE     SINCE",
-            "* n1    member      0.2.0",
+            "* n1    member      1.2.0",
             "  n2    member      0.10.0-rc1",
         ] {
             assert!(text.contains(line), "{text}");
         }
-        assert_eq!(json, [Some("0.2.0".into()), Some("0.10.0-rc1".into()), None]);
+        assert_eq!(json, [Some("1.2.0".into()), Some("0.10.0-rc1".into()), None]);
     }
 }

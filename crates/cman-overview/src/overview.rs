@@ -1,9 +1,9 @@
 //! Collects what the daemon of this node knows about the whole cluster, and derives from it what
-//! `cman status` shows. The daemon may belong to an older release, which lacks some requests.
+//! `cman status` shows.
 
 use crate::{
     events::{crash, short},
-    older_daemons::{self, with_names},
+    sentences::with_names,
     services::{ServiceRow, is_dependable},
     troubles::escape_control,
 };
@@ -56,13 +56,9 @@ pub struct Overview {
     pub managed_services: Vec<ServiceStatus>,
     /// The alarms of the cluster, and the facts that show which failures it would survive.
     pub diagnosis: Diagnosis,
-    /// Whether the daemon itself has sent `diagnosis`, with a code for each problem. For an older
-    /// daemon, the diagnosis is derived from the status.
-    pub has_codes: bool,
-    /// Which problems will end by themselves. It is empty for a daemon up to release 0.4.0.
+    /// Which problems will end by themselves.
     pub forecast: Forecast,
-    /// The times in which services did not work, by service, and then oldest first. A daemon up to
-    /// release 0.5.0 has none.
+    /// The times in which services did not work, by service, and then oldest first.
     pub outages: Vec<ServiceOutage>,
 }
 
@@ -70,33 +66,16 @@ impl Overview {
     /// Asks the daemon.
     pub fn read(daemon: &mut Connection) -> Result<Self, Error> {
         // The daemon measures the paths on request, which is slow. So this comes first, or the
-        // other answers would be stale. An older daemon refuses the request.
-        let paths = match daemon.network_paths() {
-            Err(error @ Error::TimedOut { .. }) => return Err(error),
-            reply => reply.unwrap_or_default().paths,
-        };
+        // other answers would be stale.
+        let paths = daemon.network_paths()?.paths;
         let events = daemon.past_events()?;
         let groups = daemon.groups().ok();
-        let releases = daemon.releases().unwrap_or_default();
-        let mut status = daemon.status()?;
+        let releases = daemon.releases()?;
+        let status = daemon.status()?;
         let nodes = daemon.nodes()?.nodes;
 
-        // The *assessment* is the diagnosis, the services and the forecast in one reply. An older
-        // daemon has no such request, and is asked for the parts that it knows.
-        let (diagnosis, services, forecast) = match daemon.assessment()? {
-            Some(Assessment { diagnosis, services, forecast }) => {
-                (Some(diagnosis), Ok(services), forecast)
-            }
-            None => (daemon.diagnosis()?, daemon.services(), Forecast::default()),
-        };
-        let has_codes = diagnosis.is_some();
-        let mut managed_services = match services {
-            // A daemon without a diagnosis may not know the request for services either.
-            Err(Error::Unexpected) if !has_codes => Vec::new(),
-            services => services?,
-        };
-        let diagnosis = diagnosis
-            .unwrap_or_else(|| older_daemons::adapt(&mut status, &nodes, &managed_services));
+        let Assessment { diagnosis, services: mut managed_services, forecast } =
+            daemon.assessment()?;
         // A node may be waiting to take a service over although it could not start it.
         for service in &mut managed_services {
             service.standby.retain(|node| is_dependable(*node, &service.name, &diagnosis));
@@ -111,7 +90,6 @@ impl Overview {
             releases,
             managed_services,
             diagnosis,
-            has_codes,
             forecast,
             outages: daemon.outages()?,
         })

@@ -2,8 +2,8 @@
 //!
 //! A history is a sequence of [`Period`]s, and has two sources. First it is derived from the events
 //! that members have logged. Then the cluster's *records of outages*, which are the same on all
-//! nodes, replace the part that they cover. Releases up to 0.5.0 kept no such records. Times are in
-//! nanoseconds since 1970.
+//! nodes, replace the part that they cover. Stored events may be older than all records.
+//! Times are in nanoseconds since 1970.
 
 #[cfg(test)]
 mod tests;

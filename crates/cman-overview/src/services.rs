@@ -21,13 +21,10 @@ use cman_verdict::{
 };
 use serde::Serialize;
 
-/// Asks the daemon for the services, and for its forecast of what will happen to them. The forecast
-/// is empty for a daemon up to release 0.4.0.
+/// Asks the daemon for the services, and for its forecast of what will happen to them.
 pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), Error> {
-    Ok(match daemon.assessment()? {
-        Some(assessment) => (assessment.services, assessment.forecast),
-        None => (daemon.services()?, Forecast::default()),
-    })
+    let assessment = daemon.assessment()?;
+    Ok((assessment.services, assessment.forecast))
 }
 
 /// Whether a standby could really take a running service over. A node may be waiting for the lock

@@ -3,14 +3,14 @@
 
 mod verdicts;
 
-use crate::{Overview, older_daemons};
+use crate::Overview;
 use cman_client::{
-    fake_daemon::{member_node, member_status},
+    fake_daemon::{self, member_node, member_status},
     ipc::{
         Event, EventMessage, NodeStatus, StatusReply,
         event::{NodeChange, NodeEvent, QuorumEvent, ShutdownEvent},
         nodes::NodeState,
-        status::RESET_ALARM,
+        problems::{Problem, ProblemCode},
     },
 };
 use cman_types::NodeId;
@@ -31,14 +31,13 @@ fn overview(absent: u32, state: NodeState) -> Overview {
     let mut status = member_status(id(1));
     status.quorum.votes = 3 - absent;
     status.quorum.quorate = absent < 2;
-    of_older_daemon(status, (1..=3).map(node).collect())
+    of_status(status, (1..=3).map(node).collect())
 }
 
-/// The overview from a daemon that sends no diagnosis, so that it is derived from the status.
-pub(crate) fn of_older_daemon(mut status: StatusReply, nodes: Vec<NodeStatus>) -> Overview {
+/// The overview of a cluster without services and events.
+pub(crate) fn of_status(status: StatusReply, nodes: Vec<NodeStatus>) -> Overview {
     Overview {
-        diagnosis: older_daemons::adapt(&mut status, &nodes, &[]),
-        has_codes: false,
+        diagnosis: fake_daemon::diagnosis(&status, &nodes),
         forecast: Default::default(),
         status,
         nodes,
@@ -61,25 +60,33 @@ fn shutdown(text: &str) -> Event {
 }
 
 #[test]
-fn the_sentences_of_an_older_daemon_give_a_verdict() {
-    // The summary when `absent` nodes are down, and the cluster has `votes` votes.
-    let with_alarm = |absent, votes, alarm: Option<&str>| {
-        let Overview { mut status, nodes, .. } = overview(absent, NodeState::Dead);
-        status.quorum.votes = votes;
-        status.alarms = Vec::from_iter(alarm.map(String::from));
-        of_older_daemon(status, nodes).verdict().summary()
+fn the_summary_names_absent_nodes_and_problems() {
+    let summary = |absent, code: Option<ProblemCode>| {
+        let mut overview = overview(absent, NodeState::Dead);
+        overview.diagnosis.problems.extend(code.map(|code| Problem::new(code, "text")));
+        overview.verdict().summary()
     };
 
-    assert_eq!(with_alarm(0, 3, None), "HEALTHY: alpha: All 3 nodes are up. One node may fail.");
-    assert!(with_alarm(0, 3, Some("link 1 is down")).contains("are up, but there is a problem"));
-    assert!(with_alarm(0, 3, Some(RESET_ALARM)).starts_with("RESETTING"));
-
+    assert_eq!(summary(0, None), "HEALTHY: alpha: All 3 nodes are up. One node may fail.");
+    assert!(summary(0, Some(ProblemCode::LinkDown)).contains("are up, but there is a problem"));
+    assert!(summary(0, Some(ProblemCode::Resetting)).starts_with("RESETTING"));
     let degraded = "DEGRADED: alpha: n3 is down. One more failure stops the cluster.";
-    assert_eq!(with_alarm(1, 2, None), degraded);
+    assert_eq!(summary(1, None), degraded);
+}
 
-    // Two members with three votes means that a witness votes. It counts unless an alarm names it.
-    assert!(with_alarm(1, 3, None).ends_with("One more node may fail."));
-    assert_eq!(with_alarm(1, 3, Some("n2 does not ask the witness")), degraded);
+/// The older nodes are running, so the usual advice to confirm that they are off would be dangerous
+///
+#[test]
+fn a_node_that_waits_for_the_upgrade_of_the_others_says_so() {
+    let mut overview = overview(2, NodeState::NeverSeen);
+    overview.diagnosis.problems.push(Problem::new(ProblemCode::WireVersion, "text").on(id(2)));
+
+    let verdict = overview.verdict();
+
+    let summary = "NO QUORUM: alpha: n1 cannot run services until all nodes have been upgraded.";
+    assert_eq!(verdict.summary(), summary);
+    assert!(verdict.line().contains("upgrade the remaining nodes"), "{}", verdict.line());
+    assert!(!verdict.reason().contains("confirm-off"), "{}", verdict.reason());
 }
 
 /// n3 has left once and returned. Then the daemon of n1 has crashed, and has not seen n3 since. The

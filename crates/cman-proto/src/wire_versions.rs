@@ -4,10 +4,10 @@
 //! different versions are never in one view, but they can read each other's announcements
 //! (*hellos*) and rejections.
 //!
-//! Suppose that an operator upgrades n1, n2 and n3 one after the other. While n2 and n3 have quorum,
-//! the upgraded n1 *gives way*: it proposes no view and gives no lease. Once n2 is upgraded too, n1
-//! and n2 are a majority, and would fence n3, although n3 only waits for its upgrade. So they go on
-//! giving way until n3 has been stopped.
+//! Suppose that an operator upgrades n1, n2 and n3 one after the other. While n2 and n3 have
+//! quorum, the upgraded n1 *gives way*: it proposes no view and gives no lease. Once n2 is upgraded
+//! too, n1 and n2 are a majority, and would fence n3, although n3 only waits for its upgrade. So
+//! they go on giving way until n3 has been stopped.
 
 use cman_types::{Instant, NodeId};
 use cman_wire::frame::{Hello, Reject, RejectReason};
@@ -86,8 +86,9 @@ impl Engine {
 
     /// The nodes that have another wire version, each with its version.
     ///
-    /// Without quorum, these are the nodes that are still heard, because only they can be the cause.
-    /// With quorum, a node is listed until it has been upgraded, even if it has ended meanwhile.
+    /// Without quorum, these are the nodes that are still heard, because only they can be the
+    /// cause. With quorum, a node is listed until it has been upgraded, even if it has ended
+    /// meanwhile.
     #[must_use]
     pub fn other_wire_versions(&self, now: Instant) -> Vec<(NodeId, u8)> {
         let mut listed = Vec::new();

@@ -159,7 +159,7 @@ impl Timing {
     ///
     /// After a reboot, a node waits until the leases that it had helped to renew have expired, so
     /// it keeps their length on disk. It stores a token timeout instead of the length itself,
-    /// because that is what older releases read (CF-05).
+    /// because that is the format of the file `token` (CF-05).
     #[must_use]
     pub fn token_of_promises(&self) -> Duration {
         if self.follows_tolerance() {

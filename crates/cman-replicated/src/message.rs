@@ -4,9 +4,8 @@
 //! service, and the rest is an *operation* on it. The exception is [`Snapshots`], with which
 //! members that come from different views exchange their states.
 //!
-//! The macros `choice!` and `record!` derive the encoding of an enum and of a struct. Nodes of
-//! different releases work together, so an encoding must never change. Each service's page in
-//! `docs/spec` specifies its encoding.
+//! The macros `choice!` and `record!` derive the encoding of an enum and of a struct. Changing an
+//! encoding needs a new wire version. Each service's page in `docs/spec` specifies its encoding.
 #[cfg(test)]
 mod tests;
 

@@ -5,9 +5,7 @@
 //! multicasting a list of these *channels*. Until the program has caught up, each client in the
 //! cluster may send only a small *allowance* of bytes to each of them.
 //!
-//! A pause only delays the acceptance of requests, and no replicated state depends on it. So pauses
-//! can be used before all nodes are upgraded. A node with an older release just ignores them, and
-//! keeps sending.
+//! A pause only delays the acceptance of requests, and no replicated state depends on it.
 
 use crate::{
     ClientRequest, GroupRequest, PortRequest, ReplicatedState,

@@ -89,8 +89,7 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
 ];
 
 const CHECKS: &str = "usr/lib/cman/checks/";
-/// Where the RPM of release 0.6.0 had the health checks for services. Configurations may still name
-/// that path.
+/// A second path of the health checks for services in the RPM. Stored configurations may name it.
 const FORMER_RPM_CHECKS: &str = "usr/lib64/cman/checks/";
 const UNITS: &str = "usr/lib/systemd/system/";
 

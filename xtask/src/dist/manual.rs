@@ -24,7 +24,7 @@ pub(super) fn fill(tree: &Path, layout: &Layout) -> Result<()> {
     for directory in DIRECTORIES {
         write_pages(directory, tree, layout)?;
     }
-    // Earlier releases had a page of this name.
+    // That page also describes lvmlockd.
     write_reference(&tree.join("usr/share/man/man7"), "cman-lvmlockd", "cman-gfs2", "7")?;
 
     for name in DOCUMENTS {

@@ -104,37 +104,6 @@ fn an_installation_starts_the_service_and_an_upgrade_does_not() {
     assert_eq!(fs::read_dir(system.root.join("run")).unwrap().count(), 1, "only systemd's");
 }
 
-/// The units of a cluster's service must start only on the node that holds its lock. Since 0.4.0,
-/// cman blocks them on all other nodes, so they may be enabled. Earlier releases cannot do that.
-#[test]
-fn a_downgrade_below_0_4_disables_the_blocked_units() {
-    let system = System::new("downgrade");
-    let file = |name: &str| system.root.join("etc").join(name);
-    let list = file("cluster/blocked-units");
-    let boot = file("systemd/system/multi-user.target.wants");
-    let links = [
-        boot.join("app.service"),
-        boot.join("other.service"),
-        file("systemd/system/app.target.wants/app.service"),
-    ];
-    for link in &links {
-        fs::create_dir_all(link.parent().unwrap()).unwrap();
-        symlink("/unit", link).unwrap();
-    }
-    fs::create_dir(file("cluster")).unwrap();
-    fs::write(&list, "# units\napp.service web\n").unwrap();
-    let existing_links = || links.each_ref().map(|link| link.is_symlink());
-
-    system.script("prerm", &["upgrade", "0.4.0+1"]);
-    assert_eq!(existing_links(), [true; 3]);
-    assert!(list.exists());
-
-    // Only the link that would start the blocked unit at boot is removed.
-    system.script("prerm", &["upgrade", "0.3.0+1"]);
-    assert_eq!(existing_links(), [false, true, true]);
-    assert!(!list.exists());
-}
-
 /// Returns the path of the library that the loader would choose for this name.
 fn first_library(system: &System, name: &str) -> Option<String> {
     let root = system.root.to_str().unwrap();

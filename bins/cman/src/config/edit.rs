@@ -56,7 +56,7 @@ pub(crate) fn edit(
         confirm_unknown_names(old.bytes(), &edited.bytes, &confirm)?;
         try_out(old.bytes(), &edited.bytes)?;
         // A person has to confirm the removal of a node or a service. A script usually need not,
-        // because those written for release 0.3.0 do not pass `--yes`. A script edits the present
+        // because they need not pass `--yes`. A script edits the present
         // text, so its removals are deliberate, unless a new warning suggests that the edit went
         // wrong.
         if stdin().is_terminal() || has_new_warnings(old.bytes(), &edited.bytes) {

@@ -40,7 +40,7 @@ pub(crate) fn status(run_dir: &Path) -> Option<FencingStatus> {
 /// Whether a member has been silent for unusually long. During a maintenance, a dead node can stay
 /// a member for minutes (MT-06).
 pub(crate) fn is_late(run_dir: &Path, node: NodeId) -> bool {
-    let diagnosis = connect(run_dir).and_then(|mut daemon| daemon.diagnosis()).ok().flatten();
+    let diagnosis = connect(run_dir).and_then(|mut daemon| daemon.diagnosis()).ok();
     let mut problems = diagnosis.iter().flat_map(|diagnosis| &diagnosis.problems);
     problems.any(|problem| problem.code == ProblemCode::NodeLate && problem.node == Some(node))
 }

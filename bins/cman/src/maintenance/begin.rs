@@ -5,7 +5,7 @@
 //! a node may act without hearing from the others. The price is a slower failover after a real
 //! failure.
 
-use super::{OUTAGES, POLL_INTERVAL, diagnosis, limits};
+use super::{OUTAGES, POLL_INTERVAL, limits};
 use crate::{
     config::failover_times::{agent_clause, replacement_time, timing},
     service::Services,
@@ -85,7 +85,7 @@ impl Begin {
         let mut daemon = common.connect_admin()?;
         let mut planned = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let present = planned.config.maintenance.take();
-        let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
+        let is_alone = needs_no_network(&daemon.diagnosis()?);
 
         // Without options, the command assumes work on the network, which slows every failover
         // down. A person is told that price first, and has to confirm.
@@ -105,7 +105,7 @@ impl Begin {
         let parsed = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let limits = limits::that_apply(&mut daemon, &parsed.config, &status)?;
         // Longer leases from an earlier maintenance may still be running for this long.
-        let earlier_leases = Duration::from_millis(diagnosis(&mut daemon)?.normal_in_ms);
+        let earlier_leases = Duration::from_millis(daemon.diagnosis()?.normal_in_ms);
         let takeover = FailoverTimes::of(&parsed, earlier_leases);
 
         let json = Begun {
@@ -174,7 +174,7 @@ fn needs_no_network(diagnosis: &Diagnosis) -> bool {
 /// failover in progress would be slowed down, and nothing would react to a failed start (MT-01).
 fn refuse_unsettled(daemon: &mut Connection, wanted: &Maintenance) -> Result<(), Failure> {
     use ServiceState::{Starting, Stopping, Waiting};
-    let mut problems = diagnosis(daemon)?.problems.into_iter();
+    let mut problems = daemon.diagnosis()?.problems.into_iter();
     let fencing_codes = [ProblemCode::FencingOpen, ProblemCode::FencingFailed];
     if let Some(fencing) = problems.find(|problem| fencing_codes.contains(&problem.code)) {
         return Err(Failure::new(
@@ -200,7 +200,7 @@ fn wait_for_leases(
     deadline: Deadline,
 ) -> Result<MaintenanceStatus, Failure> {
     let ended = || Failure::new("The maintenance has already ended.", "See `cman log`.");
-    let read = || diagnosis(daemon)?.maintenance.ok_or_else(ended);
+    let read = || daemon.diagnosis()?.maintenance.ok_or_else(ended);
     let status = deadline.poll(POLL_INTERVAL, read, |status| status.unprepared.is_empty())?;
     if status.unprepared.is_empty() {
         return Ok(status);

@@ -4,7 +4,7 @@
 //! hearing from the others. The nodes have granted each other long leases during the maintenance,
 //! and these have to run out first.
 
-use super::{POLL_INTERVAL, diagnosis};
+use super::POLL_INTERVAL;
 use crate::{
     service::Services,
     submit::Cluster,
@@ -73,7 +73,7 @@ impl End {
 }
 
 fn time_until_normal(daemon: &mut Connection) -> Result<Duration, Failure> {
-    let diagnosis = diagnosis(daemon)?;
+    let diagnosis = daemon.diagnosis()?;
     if diagnosis.maintenance.is_some() {
         return Err(Failure::new("Another maintenance has begun.", "See `cman status`."));
     }

@@ -1,7 +1,7 @@
 //! The caveats that `cman maintenance begin` prints. The command promises that an outage of a
 //! certain length does no harm, but some clusters have exceptions to that.
 
-use super::{diagnosis, waits::slow_failover};
+use super::waits::slow_failover;
 use crate::{
     config::{failover_times::timing, tolerance::pause_limits},
     locks::job_mark::is_job,
@@ -34,7 +34,7 @@ pub(super) fn that_apply(
     status: &MaintenanceStatus,
 ) -> Result<Vec<String>, Failure> {
     let mut limits = Vec::new();
-    let diagnosis = diagnosis(daemon)?;
+    let diagnosis = daemon.diagnosis()?;
     for problem in &diagnosis.problems {
         if problem.code == ProblemCode::VoteDelayed {
             limits.push(format!("Do not stop any node yet: {}.", problem.text));

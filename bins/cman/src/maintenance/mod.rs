@@ -14,8 +14,6 @@ pub(crate) mod end;
 mod limits;
 pub(crate) mod waits;
 
-use cman_client::{Connection, ipc::diagnosis::Diagnosis};
-use cman_tool_support::Failure;
 use core::{ops::RangeInclusive, time::Duration};
 
 /// The lengths of an outage that an operator can announce.
@@ -23,11 +21,3 @@ pub(crate) const OUTAGES: RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_secs(600);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The daemon's report on the state of the cluster, which includes the maintenance.
-fn diagnosis(daemon: &mut Connection) -> Result<Diagnosis, Failure> {
-    daemon.diagnosis()?.ok_or_else(|| {
-        let advice = "Upgrade all nodes, and restart their daemons.";
-        Failure::new("The daemon of this node is of a release without maintenance.", advice)
-    })
-}

@@ -18,7 +18,7 @@ use cman_types::Span;
 use core::time::Duration;
 
 fn diagnosis(common: &Common) -> Option<Diagnosis> {
-    common.connect_if_responsive()?.diagnosis().ok()?
+    common.connect_if_responsive()?.diagnosis().ok()
 }
 
 /// Whether longer timeouts than usual are in force, or still have an effect.
@@ -53,7 +53,7 @@ pub(super) fn slow_failover(left: Duration) -> String {
 /// The token timeout that the cluster has when there is no maintenance.
 pub(crate) fn usual_token(common: &Common) -> Result<Duration, Failure> {
     let mut daemon = common.connect_admin()?;
-    if daemon.diagnosis()?.is_some_and(|diagnosis| diagnosis.maintenance.is_some()) {
+    if daemon.diagnosis()?.maintenance.is_some() {
         let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
         return Ok(timing(&config).usual_token);
     }

@@ -20,10 +20,10 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     // Whether the witness is giving its vote right now. The diagnosis calls any voter that is not a
     // node the `arbiter`, so that may also be another quorum device.
     let has_witness_vote = diagnosis
+        .arbiter
         .as_ref()
-        .and_then(|diagnosis| diagnosis.arbiter.as_ref())
         .is_some_and(|arbiter| arbiter.witness.is_some() && arbiter.votes > 0);
-    let problems = diagnosis.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+    let problems = diagnosis.problems;
 
     // A daemon without quorum keeps listing silent nodes as members for a while, in case they
     // return. Here they count as absent.

@@ -137,7 +137,7 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
 
     // A standby is a node that could take the service over. The table leaves out one on which the
     // last start has failed. The JSON keeps it, because the service can still be moved there.
-    let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+    let diagnosis = daemon.diagnosis()?;
     let shown: Vec<_> =
         rows.iter().map(|row| row.clone().with_dependable_standbys(&diagnosis, &nodes)).collect();
     let mut lines = table(&shown);

@@ -24,7 +24,7 @@ pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
 
     // A standby on which the last start has failed would get the service, but not bring it up. So
     // count only the candidates that the daemon's diagnosis relies on.
-    let diagnosis = common.connect_admin().ok()?.diagnosis().ok().flatten();
+    let diagnosis = common.connect_admin().ok()?.diagnosis().ok();
     for places in diagnosis.iter().flat_map(|diagnosis| &diagnosis.redundancy.services) {
         if let Some(service) = services.iter_mut().find(|service| service.name == places.name) {
             service.standby.clone_from(&places.candidates);
@@ -45,7 +45,7 @@ pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
 
 /// The warning before a service is stopped or moved, if it has run on two nodes at once.
 pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
-    let diagnosis = common.connect_admin().ok()?.diagnosis().ok()??;
+    let diagnosis = common.connect_admin().ok()?.diagnosis().ok()?;
     let alarm = overlap_alarms(&diagnosis).remove(service)?;
     Some(format!("{alarm}\nThis command stops {service}, and what it has in memory is then lost."))
 }

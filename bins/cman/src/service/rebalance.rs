@@ -98,7 +98,7 @@ impl Services<'_> {
         config: &'c Config,
         snapshot: &Snapshot,
     ) -> Vec<Running<'c>> {
-        let diagnosis = daemon.diagnosis().ok().flatten().unwrap_or_default();
+        let diagnosis = daemon.diagnosis().unwrap_or_default();
         let overlaps = overlap_alarms(&diagnosis);
 
         let mut running = Vec::new();

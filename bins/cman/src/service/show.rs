@@ -124,7 +124,7 @@ impl Services<'_> {
     pub(crate) fn show(&self, name: &str) -> Result<Answer, Failure> {
         let mut daemon = self.common.connect()?;
         let snapshot = Snapshot::read(&mut daemon)?;
-        let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+        let diagnosis = daemon.diagnosis()?;
         let config = self.configuration()?;
         let settings = Settings::new(find(&config, name)?, &config);
         let service = snapshot.row(name);

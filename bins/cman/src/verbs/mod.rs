@@ -172,7 +172,7 @@ impl Global {
 
     /// Asks before a step that interrupts a service. `outage` returns the warning, or `None` if
     /// none is needed. Unlike [`Self::confirm`], this lets the step proceed if there is no
-    /// terminal, because scripts for earlier releases run these commands without `--yes`.
+    /// terminal, because scripts run these commands without `--yes`.
     fn confirm_outage(&self, outage: impl FnOnce() -> Option<String>) -> Result<(), Failure> {
         if self.yes || !terminal::is_interactive() {
             return Ok(());

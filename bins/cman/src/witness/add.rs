@@ -350,8 +350,8 @@ fn remove_after_failed_trial(cluster: &Cluster, failure: Failure) -> Failure {
 
 /// Whether some member announces that its vote from the witness is too new to count.
 fn is_any_vote_new(members: &mut Members) -> Result<bool, Failure> {
-    let mut problems = members.daemon.diagnosis()?.into_iter().flat_map(|found| found.problems);
-    Ok(problems.any(|problem| problem.code == ProblemCode::WitnessVoteNew))
+    let problems = members.daemon.diagnosis()?.problems;
+    Ok(problems.iter().any(|problem| problem.code == ProblemCode::WitnessVoteNew))
 }
 
 /// Waits until the vote counts on all members. Fails if a member still could not take over with it
@@ -360,8 +360,8 @@ fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), 
     let token_ms = members.daemon.status()?.promise.token_ms;
     let deadline = vote_deadline(witness, token_ms);
     // A new vote counts after about two and a half poll intervals and a token timeout, which is how
-    // long a silent node counts as alive. Members of release 0.6.0 and earlier do not announce that
-    // wait, so it is timed here as well.
+    // long a silent node counts as alive. A member's announcement of that wait may arrive later
+    // than its vote, so the wait is timed here as well.
     let counts_after = witness.poll * 5 / 2 + Duration::from_millis(token_ms);
     let mut all_ready_since = Instant::now();
 

@@ -37,8 +37,7 @@ pub(crate) fn wait(
 
     let mut has_explained_delay = false;
     loop {
-        let mut problems =
-            daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+        let mut problems = daemon.diagnosis()?.problems;
         problems.retain(|problem| problem.node == Some(status.node));
 
         // If the daemon says why the vote is delayed, pass that on once.

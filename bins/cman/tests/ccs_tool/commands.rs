@@ -357,27 +357,6 @@ fn an_update_may_have_any_feature_level() {
     }
 }
 
-/// During an upgrade, the tool may be newer than the daemon.
-#[test]
-fn a_daemon_that_does_not_show_its_configuration_can_be_used() {
-    let lab = Lab::new();
-    let answer = |request| match request {
-        Request::Configuration => {
-            let text = "unknown request".to_owned();
-            let advice = String::new();
-            let error = ErrorReply { code: ErrorCode::Unsupported, text, advice };
-            vec![Message::Reply(Reply::Error(error))]
-        }
-        _ => vec![Message::Reply(Reply::Done)],
-    };
-    let _daemon = FakeDaemon::start(lab.path(), answer).unwrap();
-
-    let added = lab.run(&["addnode", "n4"]);
-    assert_eq!(added.status, 0, "{}", added.err);
-    assert!(added.err.contains("may differ from the configuration in force"), "{}", added.err);
-    assert!(lab.config().contains("n4"));
-}
-
 #[test]
 fn diff_prints_the_changed_attributes() {
     let lab = Lab::new();

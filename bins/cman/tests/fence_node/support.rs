@@ -75,7 +75,7 @@ impl Machine {
         &mut self,
         answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
     ) {
-        // Like an older daemon, it does not know the state of fencing.
+        // It does not report the state of fencing, so the tool coordinates with nobody.
         let answer = move |request| match request {
             Request::Classic(ClassicRequest::FenceState) => vec![Message::Reply(Reply::Done)],
             other => answer(other),

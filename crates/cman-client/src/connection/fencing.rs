@@ -80,9 +80,6 @@ impl Connection {
     }
 
     /// The nodes that have to be fenced, in ascending order.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn open_fencings(&mut self) -> Result<Vec<OpenFencing>, Error> {
         match self.request(Request::Classic(ClassicRequest::FenceOpen))? {
             Reply::FenceOpen(open) => Ok(open),
@@ -91,9 +88,6 @@ impl Connection {
     }
 
     /// The state of fencing at one instant.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn fencing_status(&mut self) -> Result<FencingStatus, Error> {
         match self.request(Request::Classic(ClassicRequest::FenceState))? {
             Reply::FenceState(status) => Ok(status),

@@ -2,9 +2,6 @@
 //!
 //! A service runs on the node that holds the service's lock, so moving a service means moving its
 //! lock. Programs that want to hold a lock themselves use [`crate::locks`].
-//!
-//! The daemon may be older than this library, and not know a request. The queries then return an
-//! empty result rather than an error.
 
 use super::Connection;
 use crate::{
@@ -12,7 +9,7 @@ use crate::{
     locks::{ListedLock, LockName, MoveTarget},
 };
 use cman_ipc::{
-    ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, outages::ServiceOutage,
+    Reply, Request, diagnosis::Diagnosis, forecast::Assessment, outages::ServiceOutage,
     services::ServiceStatus,
 };
 use cman_types::lock::SERVICE_PREFIX;
@@ -32,57 +29,42 @@ impl Connection {
 
     /// Like [`locks`](Self::locks), but lists only the locks whose names begin with `prefix`.
     pub fn locks_below(&mut self, prefix: &str) -> Result<Vec<ListedLock>, Error> {
-        let listed =
-            self.request_chunks(Request::LockList { prefix: prefix.into() }, |reply| match reply {
-                Reply::LockList(chunk) => Some((chunk.requests, chunk.last)),
-                _ => None,
-            });
-        match listed {
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
-            listed => listed,
-        }
+        self.request_chunks(Request::LockList { prefix: prefix.into() }, |reply| match reply {
+            Reply::LockList(chunk) => Some((chunk.requests, chunk.last)),
+            _ => None,
+        })
     }
 
     /// For each configured service, where it runs, or why it does not run.
     pub fn services(&mut self) -> Result<Vec<ServiceStatus>, Error> {
-        match self.request(Request::Services) {
-            Ok(Reply::Services(services)) => Ok(services),
-            Ok(_) => Err(Error::Unexpected),
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.request(Request::Services)? {
+            Reply::Services(services) => Ok(services),
+            _ => Err(Error::Unexpected),
         }
     }
 
-    /// The problems of the cluster, and what its services depend on. Returns `None` for a daemon up
-    /// to release 0.3.0, which reports problems only as text in its status.
-    pub fn diagnosis(&mut self) -> Result<Option<Diagnosis>, Error> {
-        match self.request(Request::Diagnosis) {
-            Ok(Reply::Diagnosis(diagnosis)) => Ok(Some(*diagnosis)),
-            Ok(_) => Ok(None),
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
-            Err(error) => Err(error),
+    /// The problems of the cluster, and what its services depend on.
+    pub fn diagnosis(&mut self) -> Result<Diagnosis, Error> {
+        match self.request(Request::Diagnosis)? {
+            Reply::Diagnosis(diagnosis) => Ok(*diagnosis),
+            _ => Err(Error::Unexpected),
         }
     }
 
     /// The diagnosis and the services at one instant, and which of their problems will end by
-    /// themselves. A daemon up to release 0.4.0 returns `None`.
-    pub fn assessment(&mut self) -> Result<Option<Assessment>, Error> {
-        match self.request(Request::Assessment) {
-            Ok(Reply::Assessment(assessment)) => Ok(Some(*assessment)),
-            Ok(_) => Ok(None),
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
-            Err(error) => Err(error),
+    /// themselves.
+    pub fn assessment(&mut self) -> Result<Assessment, Error> {
+        match self.request(Request::Assessment)? {
+            Reply::Assessment(assessment) => Ok(*assessment),
+            _ => Err(Error::Unexpected),
         }
     }
 
-    /// The recorded outages, by service, and then oldest first. A daemon up to release 0.5.0 has
-    /// none.
+    /// The recorded outages, by service, and then oldest first.
     pub fn outages(&mut self) -> Result<Vec<ServiceOutage>, Error> {
-        match self.request(Request::Outages) {
-            Ok(Reply::Outages(outages)) => Ok(outages),
-            Ok(_) => Ok(Vec::new()),
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.request(Request::Outages)? {
+            Reply::Outages(outages) => Ok(outages),
+            _ => Err(Error::Unexpected),
         }
     }
 

@@ -27,8 +27,8 @@ impl Connection {
     ///
     /// # Errors
     /// [`ErrorCode::TimedOut`] if that vote has ended or is older than the last poll,
-    /// [`ErrorCode::Busy`] if the members have changed, [`ErrorCode::Invalid`] without a device. An
-    /// older daemon replies with [`ErrorCode::Unsupported`]. In each case the poll has no effect.
+    /// [`ErrorCode::Busy`] if the members have changed, [`ErrorCode::Invalid`] without a device. In
+    /// each case the poll has no effect.
     pub fn confirm_device_vote(&mut self, ring: &Ring, confirmed_at: Instant) -> Result<(), Error> {
         let ring = ring.clone();
         let confirmed_at_ns = confirmed_at.as_nanos();

@@ -90,13 +90,6 @@ impl Groups {
         self.protocol.own_process
     }
 
-    /// The former name of [`own_process`](Self::own_process).
-    #[deprecated(since = "0.1.0", note = "renamed to own_process")]
-    #[must_use]
-    pub const fn me(&self) -> Process {
-        self.own_process()
-    }
-
     /// Requests to join a group. The membership begins with the first
     /// [`GroupConfig`](cman_ipc::GroupConfig) that lists this process; it may send messages at
     /// once.

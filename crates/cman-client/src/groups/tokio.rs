@@ -65,13 +65,6 @@ impl Groups {
         self.protocol.own_process
     }
 
-    /// The former name of [`own_process`](Self::own_process).
-    #[deprecated(since = "0.1.0", note = "renamed to own_process")]
-    #[must_use]
-    pub const fn me(&self) -> Process {
-        self.own_process()
-    }
-
     /// The number of own messages that this process has not received back.
     #[must_use]
     pub const fn unconfirmed(&self) -> u64 {

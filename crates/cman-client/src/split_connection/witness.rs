@@ -98,10 +98,10 @@ impl RequestConnection {
     /// Reports the identifier of the log's current *streak*, or `None` if no record is known. A
     /// streak is a series of records in which the set of named nodes stays the same or shrinks. So
     /// a node that finds the same streak after a reboot knows that no node has gained the vote
-    /// meanwhile (W-20). Older daemons ignore the report.
+    /// meanwhile (W-20).
     pub fn report_witness_streak(&self, streak: Option<u64>) -> Result<(), Error> {
         let report = CorosyncRequest::WitnessStreak { streak };
-        self.request_ignoring(report, ErrorCode::Unsupported).map(drop)
+        self.request(Request::Corosync(report)).map(drop)
     }
 
     /// Turns a sole vote into an ordinary one, which expires unless it is reported again.

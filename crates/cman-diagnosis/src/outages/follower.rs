@@ -178,13 +178,6 @@ impl Follower {
 
         let is_back = service.state == ServiceState::Running;
         let is_direct = moment.sight == Sight::Direct;
-        // If this node has missed the whole outage, it can only guess the length. Normally the
-        // records of the others correct that guess. But a member with an old release keeps no
-        // records, and may have moved the service within a second. So no record is written then.
-        if is_back && !is_direct && has_member_without_records(seen) {
-            return None;
-        }
-
         // The outage began with the holder's silence. That is noticed after the token timeout, the
         // time for which a member may be silent. The holder may then have stayed a member for
         // longer, because its removal had to wait for the vote of a quorum device.
@@ -305,15 +298,6 @@ impl Follower {
         // configured later would report all past outages.
         open.is_reported |= moment.seen.config.alert.is_none();
     }
-}
-
-/// Whether another member runs an old release that keeps no records of outages.
-fn has_member_without_records(seen: &Observations<'_>) -> bool {
-    let mut members = seen.status.view.iter().flat_map(|view| view.nodes());
-    members.any(|node| {
-        let digest = seen.announced.get(&node).and_then(|announced| announced.outage_digest);
-        node != seen.status.me.node && digest.is_none()
-    })
 }
 
 fn open_record(records: &mut Records) -> Option<&mut ServiceOutage> {

@@ -249,10 +249,9 @@ fn assert_safe_and_tolerant(timeouts: Timeouts, without_maintenance: Timeouts) {
     assert!(after_reboot.lease >= timing.lease, "{timing:?}");
 }
 
-/// Releases 0.4.0 and 0.5.0 announce an outage with a longer token timeout, and their nodes must
-/// agree with this release on the times that follow from it.
+/// A stored configuration may announce an outage with a longer token timeout.
 #[test]
-fn the_token_timeout_of_a_maintenance_gives_the_same_times_as_in_older_releases() {
+fn the_token_timeout_of_a_maintenance_determines_the_other_times() {
     let timing = Timing::of(Timeouts { maintenance_token: ms(75_000), ..DEFAULT });
 
     // The lease is 3/4 of the token timeout, the stall bound 1/5, and the tolerance 2/5. Only the

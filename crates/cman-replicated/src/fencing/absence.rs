@@ -120,8 +120,9 @@ impl Absence {
 
 /// What became of an absent node.
 ///
-/// Of two reports about the same period, the greater one by the derived `Ord` wins. All releases
-/// must agree on that, so never reorder the variants or fields here or in [`FenceProgress`].
+/// Of two reports about the same period, the greater one by the derived `Ord` wins. All members
+/// must agree on that, so reordering the variants or fields here or in [`FenceProgress`] needs a
+/// new wire version.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum AbsentState {
     /// It has to be fenced.

@@ -6,7 +6,7 @@
 //! it is healthy, and it is better for n2 to leave the cluster.
 //!
 //! n2 receives the same reports and acknowledgements as n1, so it can work out by itself that it is
-//! in the way. That needs no new message, and therefore works even if n1 runs an earlier release.
+//! in the way. That needs no new message.
 
 use super::writers::{Holdings, Token};
 use cman_types::{Instant, NodeId, NodeSet};

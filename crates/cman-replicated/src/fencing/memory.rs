@@ -60,9 +60,8 @@ impl Memory {
     /// streak whenever it starts to vote for a further node. So if the id is the same after a
     /// reboot, no absent node has had its vote, and the memory is still up to date (FR-19).
     ///
-    /// The file has no field for it, and adding one would keep release 0.4.0 from reading the file
-    /// after a downgrade. So the streak is disguised as the last fencing in the record that a node
-    /// stores about itself, which is otherwise always empty.
+    /// The file has no field for it. So the streak is disguised as the last fencing in the record
+    /// that a node stores about itself, which is otherwise always empty.
     pub(super) fn with_streak(mut self, me: NodeId, streak: Option<u64>) -> Self {
         if let Some(own) = self.nodes.get_mut(&me) {
             own.last_fencing =

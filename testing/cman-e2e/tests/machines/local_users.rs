@@ -44,18 +44,7 @@ fn a_user_cannot_hold_a_lock_file() -> Result<()> {
         let refusal = machines.run(1, &format!("! {AS_USER} flock --nonblock {lock} true 2>&1"))?;
         expect_words(&refusal, &["Permission denied"])?;
     }
-
-    // Release 0.6.0 leaves files that everybody can read, and a user may hold them at the upgrade.
-    // cman must still start, and replace them with files that only root can open.
-    machines.run(1, "systemctl stop cman")?;
-    for lock in &locks {
-        machines
-            .run(1, &format!("chmod 644 {lock}; systemd-run {AS_USER} flock {lock} sleep 600"))?;
-        machines.repeat(1, &format!("! flock --nonblock {lock} true"), TIMEOUT)?;
-    }
-    machines
-        .run(1, "systemctl start cman && cman wait --quorum --timeout 60 && cman key rotate")?;
-    machines.repeat(1, "test -z \"$(find /run/cman -name '*.lock' -perm /077)\"", TIMEOUT)
+    Ok(())
 }
 
 #[test]

@@ -54,13 +54,13 @@ impl Options {
 
 /// The hosts that use *quick views*. Normally a side without quorum keeps silent members in its
 /// view for a while, in case they return. With quick views it removes them at once, as it does with
-/// Pacemaker and in earlier releases.
+/// Pacemaker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum QuickViews {
     /// The simulator turns them on for no host. A configuration can still ask for them.
     #[default]
     Nowhere,
-    /// On every other host, as during an upgrade.
+    /// On every other host, as when Pacemaker runs on only some.
     Mixed,
     /// On all hosts.
     Everywhere,

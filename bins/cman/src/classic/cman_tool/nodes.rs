@@ -58,8 +58,7 @@ pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
     let paths = if !args.addresses {
         None
     } else if has_several_links {
-        // A daemon of an earlier release does not report paths.
-        Some(daemon.network_paths().unwrap_or_default().paths)
+        Some(daemon.network_paths()?.paths)
     } else {
         Some(Vec::new())
     };

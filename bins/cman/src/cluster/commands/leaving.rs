@@ -24,8 +24,7 @@ pub(crate) struct Consequences {
 impl Consequences {
     pub(crate) fn read(mut daemon: Connection) -> Result<Self, Failure> {
         let status = daemon.status()?;
-        // The diagnosis is the daemon's analysis of the cluster. An older daemon has none.
-        let Some(diagnosis) = daemon.diagnosis()? else { return Ok(Self::default()) };
+        let diagnosis = daemon.diagnosis()?;
         // Without quorum, there is nothing left to lose.
         if !status.quorum.quorate {
             return Ok(Self::default());

@@ -12,8 +12,7 @@ use cman_tool_support::Failure;
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut connection = common.connect()?;
     let status = connection.status()?;
-    // A daemon of an earlier release does not report paths.
-    let paths = connection.network_paths().unwrap_or_default().paths;
+    let paths = connection.network_paths()?.paths;
     if common.json {
         return output::json_line(&render::json::links(&status, &paths));
     }

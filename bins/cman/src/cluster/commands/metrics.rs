@@ -34,9 +34,8 @@ fn read(common: &Common) -> Result<Observed, Error> {
     Ok(Observed {
         overview,
         dialect: common.dialect,
-        // An older daemon cannot answer these two requests, so their errors are ignored.
-        fencings: daemon.open_fencings().unwrap_or_default(),
-        messages: daemon.daemon_metrics().unwrap_or_default(),
+        fencings: daemon.open_fencings()?,
+        messages: daemon.daemon_metrics()?,
     })
 }
 

@@ -88,7 +88,7 @@ fn explain_service(
     let nodes = &nodes.nodes;
     let (services, forecast) = services::read(daemon)?;
     let service = services.into_iter().find(|service| service.name == name).ok_or(unknown)?;
-    let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+    let diagnosis = daemon.diagnosis()?;
     // The row is the service's present state as `cman status` shows it, and `past` is its history.
     let row = ServiceRow::new(&service, nodes)
         .with_forecast(&forecast, nodes)
@@ -111,7 +111,7 @@ fn last_outage(
     own: &str,
     is_change: impl Fn(&Event) -> bool,
 ) -> Result<Vec<String>, Failure> {
-    let Some(outage) = daemon.diagnosis()?.and_then(|diagnosis| diagnosis.last_outage) else {
+    let Some(outage) = daemon.diagnosis()?.last_outage else {
         return Ok(Vec::new());
     };
     let change = daemon.past_events()?.into_iter().rfind(|message| is_change(&message.event));

@@ -10,7 +10,7 @@ use cman_client::ipc::{
     reply::VersionReply,
     status::{Flag, State},
 };
-use cman_overview::{older_daemons::is_about_fencing, time};
+use cman_overview::{sentences::is_about_fencing, time};
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,

@@ -10,7 +10,7 @@ use cman_client::ipc::{
     NetworkPath, StatusReply,
     status::{DaemonStatus, LeasePromise, LinkStatus},
 };
-use cman_overview::{older_daemons::is_about_fencing, time, troubles::troubles};
+use cman_overview::{sentences::is_about_fencing, time, troubles::troubles};
 use cman_types::NodeId;
 
 /// The additional lines of `cman_tool status --long`.

@@ -56,10 +56,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
         // The verdict is the judgement of the cluster's health that `cman status` shows.
         let verdict = observed.overview.verdict();
         page.add_cluster(observed, &verdict);
-        // A daemon of an earlier release sends no diagnosis, the list of problems with their codes.
-        if observed.overview.has_codes {
-            page.add_diagnosis(&observed.overview, &verdict);
-        }
+        page.add_diagnosis(&observed.overview, &verdict);
         page.add_nodes(observed);
         page.add_services(&observed.overview, &verdict);
         page.add_copies(&observed.overview);

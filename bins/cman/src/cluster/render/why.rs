@@ -18,7 +18,7 @@ use cman_client::{
         sentences::QuorumLoss,
     },
 };
-use cman_overview::{events, history, older_daemons, time};
+use cman_overview::{events, history, sentences::with_names, time};
 use std::collections::BTreeMap;
 
 /// A network problem counts as a cause if it began at most this long before the departure.
@@ -83,7 +83,7 @@ impl Story<'_> {
             sentences.push(NO_QUORUM.to_owned());
         }
         sentences.extend(history::missing(self.members, self.nodes, self.dialect.is_classic()));
-        let sentences = sentences.iter().map(|text| older_daemons::with_names(text, self.nodes));
+        let sentences = sentences.iter().map(|text| with_names(text, self.nodes));
         sentences.map(|text| events::one_line(&text)).collect()
     }
 
