@@ -212,7 +212,9 @@ impl ReplicatedState {
         if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
         }
-        if self.persistence.pending == Pending::Nothing {
+        // Before its first view, the node has nothing new to store, and nobody to report to.
+        let has_view = !self.fencing.state.members.is_empty();
+        if self.persistence.pending == Pending::Nothing || !has_view {
             return;
         }
 
