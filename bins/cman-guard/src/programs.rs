@@ -7,7 +7,7 @@
 
 use crate::units;
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR};
-use cman_io::clock;
+use cman_io::{clock, process_stat::ProcessStat};
 use cman_types::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -24,12 +24,6 @@ const NAME_MAX: usize = 15;
 /// interpreter may end in a version, as in `python3.12`.
 const INTERPRETERS: [&str; 8] = ["sh", "bash", "dash", "python", "perl", "ruby", "node", "php"];
 
-// The numbers of fields in `/proc/PID/stat`, as in proc(5). The state is the first after the name.
-const STAT_STATE: usize = 3;
-const STAT_PARENT: usize = 4;
-const STAT_THREADS: usize = 20;
-const STAT_START: usize = 22;
-
 /// A process that has not ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Process {
@@ -44,30 +38,23 @@ struct Process {
 
 impl Process {
     fn read(pid: i32) -> Option<Self> {
-        let read = |file: &str| {
-            let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
-            Some(String::from_utf8_lossy(&bytes).into_owned())
-        };
-        let mut process = Self::parse(pid, &read("stat")?)?;
+        let mut process = Self::from_stat(pid, ProcessStat::read(pid)?)?;
         let program = process.name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
         if INTERPRETERS.contains(&program) {
-            process.script = read("cmdline").as_deref().and_then(script_in).map(str::to_owned);
+            let command_line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            process.script = script_in(&String::from_utf8_lossy(&command_line)).map(str::to_owned);
         }
         Some(process)
     }
 
-    /// Parses `/proc/PID/stat`, in which the name is in parentheses and may contain any character.
-    /// Returns `None` for a process that has ended.
-    fn parse(pid: i32, stat: &str) -> Option<Self> {
-        let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
-        let field = |number: usize| fields.split_whitespace().nth(number - STAT_STATE);
-        // A process looks like a zombie as soon as its first thread has ended, although other
-        // threads may still be writing.
-        let has_ended =
-            matches!(field(STAT_STATE)?, "Z" | "X") && matches!(field(STAT_THREADS)?, "0" | "1");
-        let parent = field(STAT_PARENT)?.parse().ok()?;
-        let start = field(STAT_START)?.parse().ok()?;
-        (!has_ended).then(|| Self { pid, parent, start, name: name.to_owned(), script: None })
+    /// Returns `None` for a process that has ended. Being a zombie is not enough, because its other
+    /// threads may still be writing.
+    fn from_stat(pid: i32, stat: ProcessStat) -> Option<Self> {
+        if stat.has_ended() {
+            return None;
+        }
+        let ProcessStat { name, parent, start_ticks, .. } = stat;
+        Some(Self { pid, parent, start: start_ticks, name, script: None })
     }
 
     /// All processes except the guard itself, or `None` if they cannot be listed.
@@ -291,7 +278,7 @@ mod tests {
             // The fields after the state. Only the parent (3), the number of threads and the start
             // time (4711) matter.
             let rest = format!("3 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 {threads} 0 4711 22");
-            Process::parse(7, &format!("7 ({name}) {state} {rest}"))
+            Process::from_stat(7, ProcessStat::parse(&format!("7 ({name}) {state} {rest}"))?)
         };
 
         // The kernel has truncated the name, which contains a parenthesis.

@@ -3,27 +3,21 @@
 
 mod survivors;
 
-use cman_io::{clock, waker::Waker};
-use cman_types::{
-    Instant,
-    secret::{HIDDEN, secrets_within},
+use cman_io::{
+    child::{Capture, Group, Running, Waited},
+    clock,
+    waker::Waker,
 };
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
-    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
-};
+use cman_types::secret::{HIDDEN, secrets_within};
+use rustix::process::Signal;
 use std::{
     fs,
-    io::{self, PipeReader, Read},
+    io::{self, PipeReader},
     os::fd::AsFd,
-    os::unix::process::{CommandExt, ExitStatusExt},
+    os::unix::process::ExitStatusExt,
     process::{Command, Stdio},
     time::Duration,
 };
-
-/// The usual capacity of a pipe, so that a single read empties it.
-const PIPE_BYTES: usize = 1 << 16;
 
 /// Which output of a program is kept.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +72,7 @@ pub(crate) fn hide<'a>(text: &'a str, secrets: impl Iterator<Item = &'a str>) ->
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
 }
 
-/// Runs the program, appends what it prints to `output`, and returns its exit status.
+/// Runs the program, stores what it prints in `output`, and returns its exit status.
 fn execute(
     command: &mut Command,
     options: RunOptions<'_>,
@@ -92,40 +86,38 @@ fn execute(
         return Err(if is_late { Error::Timeout(options.timeout) } else { Error::Cancelled });
     }
 
-    // `command` keeps the writing end open, so the reader never sees the end of the file, and is
-    // readable only when there is output.
-    let (reader, writer) = io::pipe().map_err(Error::Spawn)?;
-    match options.stream {
-        Stream::Output => command.stdout(writer).stderr(Stdio::null()),
-        Stream::Errors => command.stdout(Stdio::null()).stderr(writer),
+    let capture = match options.stream {
+        Stream::Output => Capture::Output(options.output_bytes_max),
+        Stream::Errors => Capture::Errors(options.output_bytes_max),
     };
-    command.current_dir("/").stdin(Stdio::null()).process_group(0);
-    let mut child = command.spawn().map_err(Error::Spawn)?;
+    command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut running = Running::start(command, Group::Own, capture).map_err(Error::Spawn)?;
     // This program is protected from the OOM killer, and the child must not inherit that.
-    let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
-    let pid = Pid::from_child(&child);
+    let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", running.pid().as_raw_pid()), "0");
 
-    let waited = wait(pid, deadline, options, &reader, output);
-    // After a timeout or a cancellation, all descendants are killed, even those that have left the
-    // process group.
-    if waited.is_err() {
-        survivors::kill(&identity, pid);
-    }
-    if waited.is_err() || !options.starts_daemons {
-        // The child is not reaped yet, so no other group can have this number.
-        let _is_empty = kill_process_group(pid, Signal::KILL);
-    }
-    if let Err(error) = waited {
-        // Reap it in the background: a process that waits for a dead disk survives even SIGKILL.
-        let _zombie = std::thread::Builder::new().spawn(move || child.wait());
+    let waited = running.wait(deadline.since(clock::now()), Some(options.cancel.as_fd()));
+    *output = running.take_output().bytes;
+    let failure = match waited {
+        Ok(Waited::Exited) => None,
+        Ok(Waited::TimedOut) => Some(Error::Timeout(options.timeout)),
+        Ok(Waited::Cancelled) => Some(Error::Cancelled),
+        Err(error) => Some(Error::Wait(error)),
+    };
+    if let Some(error) = failure {
+        // This kills all descendants, even those that have left the process group. Dropping
+        // `running` then kills the group, and does not wait for a process that hangs on a disk.
+        survivors::kill(&identity, running.pid());
         return Err(error);
     }
 
-    let status = child.wait()?;
-    if options.starts_daemons {
-        // Close the writing end that `command` holds, so that only a daemon can still have it.
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        discard_rest(reader)?;
+    if !options.starts_daemons {
+        running.signal(Signal::KILL);
+    }
+    let status = running.reap()?;
+    if options.starts_daemons
+        && let Some(pipe) = running.take_open_pipe()
+    {
+        discard_rest(pipe)?;
     }
     status.code().ok_or_else(|| Error::Signal(status.signal().unwrap_or(0)))
 }
@@ -133,51 +125,8 @@ fn execute(
 /// Keeps draining the pipe, so that a daemon which has inherited it does not get SIGPIPE. The
 /// reader has to be a separate process, because the daemon outlives this one.
 fn discard_rest(reader: PipeReader) -> io::Result<()> {
-    // `HUP` means that no process has the writing end any more.
-    let mut fds = [PollFd::new(&reader, PollFlags::empty())];
-    if poll(&mut fds, Some(&Timespec::default())).is_ok()
-        && fds[0].revents().contains(PollFlags::HUP)
-    {
-        return Ok(());
-    }
-
     let mut cat = Command::new("cat");
     cat.current_dir("/").stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
     let mut cat = cat.spawn()?;
     std::thread::Builder::new().spawn(move || cat.wait()).map(drop)
-}
-
-/// Collects the output of the process until it has ended.
-fn wait(
-    pid: Pid,
-    deadline: Instant,
-    options: RunOptions<'_>,
-    mut reader: &PipeReader,
-    output: &mut Vec<u8>,
-) -> Result<(), Error> {
-    let process = pidfd_open(pid, PidfdFlags::empty()).map_err(io::Error::from)?;
-    let mut bytes = vec![0; PIPE_BYTES];
-    loop {
-        let fds = [process.as_fd(), options.cancel.as_fd(), reader.as_fd()];
-        let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
-        let left = deadline.since(clock::now()).try_into().map_err(io::Error::other)?;
-        match poll(&mut fds, Some(&left)) {
-            Err(Errno::INTR) => continue,
-            result => result.map_err(io::Error::from)?,
-        };
-        let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
-
-        if has_output {
-            let count = reader.read(&mut bytes)?;
-            output.extend(&bytes[..count.min(options.output_bytes_max - output.len())]);
-        }
-
-        if has_ended {
-            return Ok(());
-        } else if is_cancelled {
-            return Err(Error::Cancelled);
-        } else if clock::now() >= deadline {
-            return Err(Error::Timeout(options.timeout));
-        }
-    }
 }

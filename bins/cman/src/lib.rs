@@ -18,7 +18,6 @@
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
 //! | input and output | [`ui`] | results, messages, questions and times |
 //! | | [`submit`] | reads the configuration of the running cluster, and submits a new one |
-//! | | [`child_process`] | input and time limits for the operator's programs |
 //! | | [`virtual_machine`] | whether this machine is virtual |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
@@ -26,7 +25,6 @@
 #![forbid(unsafe_code)]
 
 mod alert;
-mod child_process;
 mod classic;
 mod cluster;
 mod config;

@@ -1,9 +1,8 @@
 //! Finds out whether this program runs in a virtual machine.
 
-use crate::child_process;
+use cman_io::child::{self, Capture, Group};
 use std::{
     fs,
-    os::unix::process::CommandExt,
     process::{Command, Stdio},
     time::Duration,
 };
@@ -22,12 +21,11 @@ pub(crate) fn is_detected() -> bool {
 /// Returns `None` if the tool is not installed, or gives no answer.
 fn ask_systemd() -> Option<bool> {
     let mut command = Command::new("systemd-detect-virt");
-    command.args(["--vm", "--quiet"]).process_group(0);
+    command.args(["--vm", "--quiet"]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
 
-    let mut child = command.spawn().ok()?;
-    let status = child_process::wait(&mut child, ANSWER_TIMEOUT).ok()??;
-    status.code().map(|code| code == 0)
+    let finished = child::run(&mut command, Group::Own, Capture::Nothing, ANSWER_TIMEOUT).ok()?;
+    finished.status?.code().map(|code| code == 0)
 }
 
 /// Hypervisors announce themselves by a flag of the processor, but only on x86.

@@ -4,6 +4,7 @@
 //! that is not listening. The daemon writes its process id into a lock file and a pid file in its
 //! run directory, and `/proc` shows whether that process is still alive.
 
+use cman_io::process_stat::ProcessStat;
 use cman_ipc::paths::{LOCK_FILE, PID_FILE};
 use std::{fs, path::Path};
 
@@ -14,8 +15,7 @@ const PID_LEN_MAX: u64 = 20;
 /// no process.
 #[must_use]
 pub fn is_daemon(pid: u32) -> bool {
-    let stat = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
-    is_living_daemon(&String::from_utf8_lossy(&stat))
+    ProcessStat::read(pid.cast_signed()).is_some_and(|stat| is_living_daemon(&stat))
 }
 
 /// Returns the process that has locked this run directory, if it is a running daemon. The lock is
@@ -34,12 +34,8 @@ fn daemon_named_in(path: &Path) -> Option<u32> {
     is_daemon(pid).then_some(pid)
 }
 
-/// Parses `/proc/PID/stat`, which begins with the pid, the name in parentheses, and the state. The
-/// states `Z` and `X` mean zombie and dead.
-fn is_living_daemon(stat: &str) -> bool {
-    let Some((head, rest)) = stat.rsplit_once(')') else { return false };
-    let is_dead = rest.trim_start().starts_with(['Z', 'X']);
-    head.ends_with("(cmand") && !is_dead
+fn is_living_daemon(stat: &ProcessStat) -> bool {
+    stat.name == "cmand" && !stat.is_zombie
 }
 
 #[cfg(test)]
@@ -48,10 +44,17 @@ mod tests {
 
     #[test]
     fn zombies_and_other_programs_are_not_daemons() {
-        assert!(is_living_daemon("4711 (cmand) S 1 4711 4711 0 -1"));
-        assert!(!is_living_daemon("4711 (cmand) Z 1 4711 4711 0 -1"));
-        assert!(!is_living_daemon("4711 (a (cmand) S) S 1 4711"));
-        assert!(!is_living_daemon(""));
+        let stat = |name: &str, is_zombie| ProcessStat {
+            name: name.to_owned(),
+            is_zombie,
+            parent: 1,
+            threads: 1,
+            start_ticks: 0,
+        };
+        assert!(is_living_daemon(&stat("cmand", false)));
+        assert!(!is_living_daemon(&stat("cmand", true)));
+        assert!(!is_living_daemon(&stat("a (cmand", false)));
+        assert!(!is_daemon(0));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! resumed node knows that its lease has expired. The wall clock is only used for log lines, and
 //! for the incarnation, the number that tells one start of a daemon from the next.
 
+use crate::process_stat::ProcessStat;
 use cman_types::Instant;
 use rustix::{
     param::clock_ticks_per_second,
@@ -41,7 +42,7 @@ pub fn boot_id() -> io::Result<String> {
 /// system hides that process.
 #[must_use]
 pub fn system_start() -> Option<Instant> {
-    process_start(start_ticks(&fs::read_to_string("/proc/1/stat").ok()?)?)
+    process_start(ProcessStat::read(1)?.start_ticks)
 }
 
 /// Converts the start time of a process from the clock ticks in `/proc/PID/stat`. The kernel rounds
@@ -52,21 +53,12 @@ pub fn process_start(ticks: u64) -> Option<Instant> {
     Some(Instant::ZERO + Duration::from_secs(ticks.checked_add(1)?).checked_div(per_second)?)
 }
 
-/// Finds the start time, which is the 22nd field of `/proc/PID/stat`. The second field is a name in
-/// parentheses that may contain any character, so the fields are counted from its end.
-fn start_ticks(stat: &str) -> Option<u64> {
-    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_start_time_is_found_whatever_the_name_of_the_process() {
-        let stat = "1 (a) b 2) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 4711 22 33";
-        assert_eq!(start_ticks(stat), Some(4711));
-        assert_eq!(start_ticks("1 (init) S 0"), None);
+    fn the_system_has_started_in_the_past() {
         assert!(system_start().is_some_and(|start| start <= now()));
     }
 

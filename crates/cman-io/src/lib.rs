@@ -32,6 +32,8 @@
 //! | [`signals`] | blocks signals for a moment, or ignores those that end programs |
 //! | [`signal_queue`] | signals as a descriptor |
 //! | [`terminal`] | whether the process runs in the foreground of a terminal |
+//! | [`child`] | runs a program with a time limit, and limits its output |
+//! | [`process_stat`] | the name, state, parent and start time of a process |
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
@@ -49,6 +51,7 @@
 
 #[cfg(feature = "network")]
 pub mod accounts;
+pub mod child;
 pub mod clock;
 pub mod control_group;
 #[cfg(feature = "direct-disk")]
@@ -71,6 +74,7 @@ pub mod netlink;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;
+pub mod process_stat;
 pub mod process_tree;
 pub mod regular_file;
 pub mod replace_file;

@@ -3,7 +3,7 @@
 //! The reliable method is a PID namespace: when its first process ends, the kernel kills all
 //! others. Without the permission for that, the descendants are found through `/proc`.
 
-use crate::{signal_queue, signals};
+use crate::{process_stat::ProcessStat, signal_queue, signals};
 use rustix::process::{Pid, Signal, getpid, kill_process, set_parent_process_death_signal, setsid};
 use std::{ffi::CStr, fs, io, os::unix::process::CommandExt, process::Command, ptr};
 
@@ -104,10 +104,8 @@ pub fn descendants(ancestor: Pid) -> Vec<Pid> {
 /// The name of a process, without its arguments; `None` if it has ended.
 #[must_use]
 pub fn name_of(process: Pid) -> Option<String> {
-    let stat = fs::read(format!("/proc/{}/stat", process.as_raw_pid())).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    let (name, state) = stat.split_once('(')?.1.rsplit_once(") ")?;
-    (!state.starts_with('Z')).then(|| name.to_owned())
+    let stat = ProcessStat::read(process.as_raw_pid())?;
+    (!stat.is_zombie).then_some(stat.name)
 }
 
 /// Checks that [`signal_descendants`] can find the descendants.

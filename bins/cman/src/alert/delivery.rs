@@ -6,25 +6,21 @@
 
 use super::message::Message;
 use crate::{
-    child_process::{file_with, wait},
-    fencing::printed::Printed,
+    fencing::printed::{OUTPUT_BYTES_MAX, Printed},
     ui::json,
 };
+use cman_io::child::{self, Capture, Group, OutputFile, input_file};
 use cman_service::steps::is_worth_hiding;
 use cman_types::{Span, secret::secrets_within};
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use std::{
-    fs::File,
-    io::{self, Read, Seek},
-    os::{fd::AsRawFd, unix::process::CommandExt},
+    io,
+    os::fd::AsRawFd,
     process::{self, Command, ExitStatus, Stdio},
     time::Duration,
 };
 
 /// A command that takes longer is killed.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// How much the command may write to standard error. Further writes fail.
-const ERROR_BYTES_MAX: u64 = 1 << 20;
 /// How many of the last lines of standard error are shown to explain a failure.
 const ERROR_LINES: usize = 3;
 
@@ -57,38 +53,25 @@ fn execute(
     message: &Message,
     timeout: Duration,
 ) -> io::Result<(Option<ExitStatus>, Printed)> {
-    let json = file_with(&format!("{}\n", json::value(message)))?;
+    let json = input_file(format!("{}\n", json::value(message)))?;
     // Standard error is a file rather than a pipe. `mail` leaves a process behind that does the
     // delivery, and a closed pipe could kill that process.
-    let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-    let mut errors = File::from(memfd_create("errors", flags)?);
-    // The file gets its full size now, and is sealed against growing, which limits the output.
-    errors.set_len(ERROR_BYTES_MAX)?;
-    fcntl_add_seals(&errors, SealFlags::GROW)?;
+    let errors = OutputFile::new()?;
 
     // The command is passed in the environment, because every user can read the arguments of a
     // process. The shell removes the variable first, so that its children do not inherit it.
-    let mut child = Command::new("/bin/sh")
+    let mut shell = Command::new("/bin/sh");
+    shell
         .args(["-c", "eval \"unset CMAN_COMMAND; $CMAN_COMMAND\""])
         .env("CMAN_COMMAND", command)
         .env("CMAN_SUBJECT", &message.subject)
         .env("CMAN_HEALTH", message.health.exit_status().to_string())
         .env("CMAN_ALERT_JSON", format!("/proc/{}/fd/{}", process::id(), json.as_raw_fd()))
-        .stdin(file_with(&message.text)?)
+        .stdin(input_file(&message.text)?)
         .stdout(Stdio::null())
-        .stderr(errors.try_clone()?)
-        .process_group(0)
-        .spawn()?;
-    let status = wait(&mut child, timeout)?;
-
-    // The command has shared this file's position, which therefore shows how much it has written.
-    let length = errors.stream_position()?;
-    errors.rewind()?;
-    let mut bytes = Vec::new();
-    errors.take(length).read_to_end(&mut bytes)?;
-    let mut printed = Printed::default();
-    printed.push(&bytes);
-    Ok((status, printed))
+        .stderr(errors.stream()?);
+    let finished = child::run(&mut shell, Group::Own, Capture::Nothing, timeout)?;
+    Ok((finished.status, Printed(errors.read(OUTPUT_BYTES_MAX)?)))
 }
 
 /// The parts of a command that its error messages must not repeat. Any argument may be or contain a

@@ -9,7 +9,6 @@
 
 use crate::{
     alert,
-    child_process::{file_with, wait},
     cluster::{options::Notify, render},
     config::obeyed_files,
     ui::{Common, deadline::Deadline, json, output},
@@ -18,14 +17,17 @@ use cman_client::{
     Connection, Error,
     ipc::{Event, EventMessage, event::ShutdownEvent},
 };
-use cman_io::clock;
+use cman_io::{
+    child::{self, Capture, Group, input_file},
+    clock,
+};
 use cman_tool_support::Failure;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeSet,
     fs,
-    os::unix::{fs::PermissionsExt, process::CommandExt},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::mpsc::{self, SyncSender},
@@ -248,10 +250,11 @@ fn why_skipped(path: &Path) -> Option<&'static str> {
 
 /// Runs a program. If it exceeds `limit`, kills it together with the processes that it has started.
 fn execute(command: &mut Command, input: &str, limit: Duration) -> Result<(), String> {
-    let input = file_with(input).map_err(|error| format!("has no input: {error}"))?;
-    let started = command.stdin(input).stdout(Stdio::null()).process_group(0).spawn();
-    let mut child = started.map_err(|error| format!("cannot be started: {error}"))?;
-    match wait(&mut child, limit).map_err(|error| error.to_string())? {
+    let input = input_file(input).map_err(|error| format!("has no input: {error}"))?;
+    command.stdin(input).stdout(Stdio::null());
+    let finished = child::run(command, Group::Own, Capture::Nothing, limit)
+        .map_err(|error| format!("cannot be started: {error}"))?;
+    match finished.status {
         Some(status) if status.success() => Ok(()),
         Some(status) => Err(format!("failed ({status})")),
         None => Err(format!("was killed because it took longer than {} s", limit.as_secs())),

@@ -6,24 +6,23 @@
 
 use crate::fencing::{
     printed::{OUTPUT_BYTES_MAX, Printed},
-    process_group::ProcessGroup,
-    signals::{Signals, wait_for},
+    signals::Signals,
 };
+use cman_io::child::{Capture, Group, Running, Waited};
 use rustix::{
     fs::{Access, access},
-    io::ioctl_fionbio,
-    process::{Pid, PidfdFlags, Signal, pidfd_open},
+    process::Signal,
 };
 use std::{
     ffi::{OsStr, OsString},
     fmt, fs,
-    io::{self, ErrorKind, PipeReader, Read, Write},
+    io::{self, ErrorKind, Write},
     os::{
-        fd::{AsFd, OwnedFd},
+        fd::AsFd,
         unix::{fs::MetadataExt, process::ExitStatusExt},
     },
     path::PathBuf,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
@@ -130,12 +129,6 @@ pub(crate) struct Run<'a> {
     pub(crate) limit: Duration,
 }
 
-struct RunningAgent {
-    group: ProcessGroup,
-    child: Child,
-    output: PipeReader,
-}
-
 impl Run<'_> {
     /// Runs the agent to its end, and returns what it printed.
     pub(crate) fn execute(&self, signals: &Signals) -> (Outcome, Printed) {
@@ -153,22 +146,18 @@ impl Run<'_> {
         supervisor: &mut dyn Supervisor,
         extended_limit: impl FnOnce() -> Duration,
     ) -> (Outcome, Printed) {
-        let mut printed = Printed::default();
         if let Err(why) = supervisor.check(Moment::Before) {
-            return (Outcome::Revoked(why), printed);
+            return (Outcome::Revoked(why), Printed::default());
         }
-        let outcome = match self.start() {
-            Ok(started) => self.watch(started, signals, supervisor, extended_limit, &mut printed),
-            Err(error) => Err(error),
+        let mut agent = match self.start() {
+            Ok(agent) => agent,
+            Err(error) => return (Outcome::NotStarted(error), Printed::default()),
         };
-        (outcome.unwrap_or_else(Outcome::NotStarted), printed)
+        let outcome = self.watch(&mut agent, signals, supervisor, extended_limit);
+        (outcome.unwrap_or_else(Outcome::NotStarted), Printed(agent.take_output()))
     }
 
-    fn start(&self) -> io::Result<RunningAgent> {
-        let (reader, writer) = io::pipe()?;
-        ioctl_fionbio(&reader, true)?;
-        let errors = if self.with_errors { writer.try_clone()?.into() } else { Stdio::null() };
-
+    fn start(&self) -> io::Result<Running> {
         let mut command = Command::new(self.program);
         command
             .args(self.arguments)
@@ -185,57 +174,39 @@ impl Run<'_> {
         // Writing blocks if the agent does not read, so a thread does it. The thread is started
         // first, because that can fail, and an agent must not run without its options.
         thread::Builder::new().spawn(move || feed.write_all(input.as_bytes()))?;
-        command.stdin(stdin).stdout(writer).stderr(errors);
+        command.stdin(stdin).stderr(Stdio::null());
 
-        // With a group of its own, the agent can be ended together with the processes that it
-        // starts.
-        let group = ProcessGroup::new()?;
-        let child = group.spawn(&mut command)?;
-        Ok(RunningAgent { group, child, output: reader })
+        let capture = if self.with_errors {
+            Capture::Both(OUTPUT_BYTES_MAX)
+        } else {
+            Capture::Output(OUTPUT_BYTES_MAX)
+        };
+        // If this program is killed, nobody supervises the agent any more, so it must end too.
+        Running::start(&mut command, Group::Tied, capture)
     }
 
-    /// Reads the output until the agent ends or has to be ended. This does not wait for the end of
-    /// the output, because processes that the agent has started may keep the pipe open.
+    /// Waits until the agent ends, or has to be ended.
     fn watch(
         &self,
-        RunningAgent { group, mut child, mut output }: RunningAgent,
+        agent: &mut Running,
         signals: Option<&Signals>,
         supervisor: &mut dyn Supervisor,
         extended_limit: impl FnOnce() -> Duration,
-        printed: &mut Printed,
     ) -> io::Result<Outcome> {
-        // This descriptor becomes readable when the agent exits. It also takes the place of any
-        // descriptor that must not be polled, because `wait_for` needs a fixed number of them.
-        let exit_fd = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
-        let signal_fd = signals.map_or(exit_fd.as_fd(), AsFd::as_fd);
-
         let start = Instant::now();
-        let mut next_check = start + CHECK_INTERVAL;
         let mut limit = self.limit;
         let mut extended_limit = Some(extended_limit);
-        let mut is_output_open = true;
         let outcome = loop {
-            // A closed pipe is always readable, so polling it would make this loop spin.
-            let output_fd = if is_output_open { output.as_fd() } else { exit_fd.as_fd() };
-            let [has_exited, _, interrupted] =
-                wait_for([exit_fd.as_fd(), output_fd, signal_fd], next_check)?;
-            is_output_open = is_output_open && read_available(&mut output, printed)?;
-
-            // If the agent has exited just as a signal arrived, its result still counts.
-            if has_exited || (interrupted && child.try_wait()?.is_some()) {
-                return Ok(Outcome::Ended(child.wait()?));
-            }
-            if interrupted {
-                break Outcome::Interrupted;
+            match agent.wait(CHECK_INTERVAL, signals.map(AsFd::as_fd))? {
+                Waited::Exited => return Ok(Outcome::Ended(agent.reap()?)),
+                Waited::Cancelled => break Outcome::Interrupted,
+                Waited::TimedOut => {}
             }
 
-            if Instant::now() >= next_check {
-                if let Err(why) = supervisor.check(Moment::During) {
-                    // After a mere SIGTERM, the agent could still switch the node off.
-                    group.signal(Signal::KILL);
-                    break Outcome::Revoked(why);
-                }
-                next_check = Instant::now() + CHECK_INTERVAL;
+            if let Err(why) = supervisor.check(Moment::During) {
+                // After a mere SIGTERM, the agent could still switch the node off.
+                agent.signal(Signal::KILL);
+                break Outcome::Revoked(why);
             }
 
             if start.elapsed() >= limit {
@@ -246,8 +217,9 @@ impl Run<'_> {
             }
         };
 
-        end_group(&mut child, &group, &exit_fd)?;
-        read_available(&mut output, printed)?;
+        agent.signal(Signal::TERM);
+        agent.wait(END_TIMEOUT, None)?;
+        agent.kill()?;
         Ok(outcome)
     }
 }
@@ -301,39 +273,10 @@ pub(crate) fn knows_metadata(agent: &str) -> bool {
     ["metadata", "<resource-agent", "from fencing"].iter().any(|sign| content.contains(sign))
 }
 
-/// Reads the output that is available without blocking. Returns whether the pipe is still open.
-fn read_available(output: &mut PipeReader, printed: &mut Printed) -> io::Result<bool> {
-    let mut bytes = [0; 4096];
-    // The loop is limited, so that an agent that prints without end cannot outlast its time limit.
-    for _ in 0..OUTPUT_BYTES_MAX / bytes.len() {
-        match output.read(&mut bytes) {
-            Ok(0) => return Ok(false),
-            Ok(length) => printed.push(bytes.get(..length).unwrap_or_default()),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(true),
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(true)
-}
-
-/// Ends an agent and everything that it started.
-fn end_group(child: &mut Child, group: &ProcessGroup, exit_fd: &OwnedFd) -> io::Result<()> {
-    group.signal(Signal::TERM);
-    let [_has_ended] = wait_for([exit_fd.as_fd()], Instant::now() + END_TIMEOUT)?;
-    group.signal(Signal::KILL);
-    let [has_ended] = wait_for([exit_fd.as_fd()], Instant::now() + END_TIMEOUT)?;
-    // Even SIGKILL does not end a process that hangs on a dead disk, so such a process is left
-    // behind.
-    if has_ended {
-        child.wait()?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_io::process_stat::ProcessStat;
 
     fn run(script: &str, input: &str, limit: Duration) -> (Outcome, String) {
         let arguments = ["-c", script];
@@ -387,11 +330,8 @@ mod tests {
         assert_eq!(begin, "begin");
 
         // The child has been sent SIGKILL, but may need a moment to die.
-        let is_gone = || {
-            let stat = fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
-            // `Z` is the state of a zombie, which has died but has not been reaped.
-            stat.is_empty() || stat.contains(") Z ")
-        };
+        let is_gone =
+            || ProcessStat::read(child.parse().unwrap()).is_none_or(|stat| stat.has_ended());
         let end = Instant::now() + Duration::from_secs(30);
         while !is_gone() {
             assert!(Instant::now() < end, "process {child} still runs");

@@ -13,7 +13,7 @@
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
 //! | [`options_file`] | the options of a device that only this node has |
 //! | [`fence`], [`unfence`], [`status`] | one module for each kind of request |
-//! | [`agent`], [`process_group`], [`signals`], [`time_limit`] | run an agent, and end it |
+//! | [`agent`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | lets only one program fence a node, and only while there is a reason |
@@ -39,7 +39,6 @@ pub(crate) mod pacemaker;
 pub(crate) mod perform;
 mod plan;
 pub(crate) mod printed;
-mod process_group;
 pub(crate) mod record;
 pub(crate) mod report;
 pub(crate) mod request;

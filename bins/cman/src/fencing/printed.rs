@@ -1,6 +1,7 @@
 //! Collects the output of a fence agent or another command, and prepares it for messages without
 //! revealing secrets.
 
+use cman_io::child::Output;
 use cman_types::secret::HIDDEN;
 
 /// Output beyond this size is dropped.
@@ -10,21 +11,12 @@ pub(crate) const OUTPUT_BYTES_MAX: usize = 64 << 10;
 const LINES_MAX: usize = 10;
 
 #[derive(Default, Debug)]
-pub(crate) struct Printed {
-    bytes: Vec<u8>,
-    is_cut: bool,
-}
+pub(crate) struct Printed(pub(crate) Output);
 
 impl Printed {
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
-        let room = OUTPUT_BYTES_MAX - self.bytes.len();
-        self.is_cut |= bytes.len() > room;
-        self.bytes.extend(bytes.iter().take(room));
-    }
-
     /// All that was kept.
     pub(crate) fn all(&self) -> String {
-        String::from_utf8_lossy(&self.bytes).into_owned()
+        String::from_utf8_lossy(&self.0.bytes).into_owned()
     }
 
     /// The last lines for people, without these secrets and without control characters.
@@ -32,7 +24,7 @@ impl Printed {
         let mut text = self.all();
         // If the output was cut in the middle of a secret, the part that was kept would not be
         // recognised. So the incomplete line is dropped.
-        if self.is_cut {
+        if self.0.is_cut {
             text.truncate(text.rfind('\n').unwrap_or(0));
         }
 
@@ -57,9 +49,7 @@ mod tests {
     use super::*;
 
     fn printed(text: &str) -> Printed {
-        let mut printed = Printed::default();
-        printed.push(text.as_bytes());
-        printed
+        Printed(Output { bytes: text.into(), is_cut: false })
     }
 
     #[test]
@@ -70,9 +60,8 @@ mod tests {
 
     #[test]
     fn a_secret_at_the_end_of_what_is_kept_is_hidden() {
-        // After the line break, there is room only for "hu".
-        let text = format!("{}\nhush", "x".repeat(OUTPUT_BYTES_MAX - 3));
-        assert!(!printed(&text).text(&["hush"]).contains("hu"));
+        let printed = Printed(Output { bytes: "login\nhu".into(), is_cut: true });
+        assert_eq!(printed.text(&["hush"]), "login");
     }
 
     #[test]

@@ -1,22 +1,16 @@
 //! Runs `cman-witness`, the only program that accesses the bucket, directory or disk of the
 //! witness.
 
-use crate::{
-    cluster::commands::start,
-    ui::{Common, deadline::Deadline},
-};
+use crate::{cluster::commands::start, ui::Common};
+use cman_io::child::{self, Capture, Group, OutputFile, input_file};
 use cman_tool_support::Failure;
-use std::{
-    ffi::OsStr,
-    io::{self, Write},
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{ffi::OsStr, io, process::Command, time::Duration};
 
 const NAME: &str = "cman-witness";
 /// Without a limit, a mount that hangs would block the program for ever.
 const TIMEOUT_S: u64 = 180;
-const EXIT_INTERVAL: Duration = Duration::from_millis(20);
+/// Far more than the program prints on either stream.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// Runs the program, and returns its standard output. Without `input`, the program inherits
 /// standard input, from which the operator may be passing the credentials.
@@ -31,25 +25,24 @@ pub(super) fn run(
 
     let mut command = Command::new(start::beside_this_tool(NAME));
     command.arg("--run-dir").arg(&common.run_dir).args(arguments);
-    command.stdin(if input.is_some() { Stdio::piped() } else { Stdio::inherit() });
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(cannot_run)?;
-    let deadline = Deadline::in_seconds(TIMEOUT_S);
-    if let Some((mut stdin, input)) = child.stdin.take().zip(input) {
-        stdin.write_all(input).map_err(cannot_run)?;
+    if let Some(input) = input {
+        command.stdin(input_file(input).map_err(cannot_run)?);
     }
+    let errors = OutputFile::new().map_err(cannot_run)?;
+    command.stderr(errors.stream().map_err(cannot_run)?);
 
-    // The output fits into the buffer of a pipe, so it need not be read while the program runs.
-    let exit = deadline.poll(EXIT_INTERVAL, || child.try_wait(), Option::is_some);
-    if exit.map_err(cannot_run)?.is_none() {
-        let _has_ended = child.kill();
+    let capture = Capture::Output(OUTPUT_BYTES_MAX);
+    let timeout = Duration::from_secs(TIMEOUT_S);
+    let finished =
+        child::run(&mut command, Group::Callers, capture, timeout).map_err(cannot_run)?;
+    let Some(status) = finished.status else {
         return Err(Failure::of(format!("the store has not answered within {TIMEOUT_S} s")));
-    }
+    };
 
-    let output = child.wait_with_output().map_err(cannot_run)?;
-    match String::from_utf8_lossy(&output.stderr) {
-        _ if output.status.success() => Ok(output.stdout),
-        text if text.trim().is_empty() => Err(Failure::of(format!("{NAME}: {}", output.status))),
+    let errors = errors.read(OUTPUT_BYTES_MAX).map_err(cannot_run)?;
+    match String::from_utf8_lossy(&errors.bytes) {
+        _ if status.success() => Ok(finished.output.bytes),
+        text if text.trim().is_empty() => Err(Failure::of(format!("{NAME}: {status}"))),
         text => Err(Failure::of(text)),
     }
 }

@@ -1,13 +1,19 @@
 //! Collects facts about the machine for `cman report`, from the kernel and from a few programs.
 
+use cman_io::child::{self, Capture, Group};
+use cman_types::Span;
 use std::{
     fs::File,
     io::{self, Read},
     process::{Command, Stdio},
+    time::Duration,
 };
 
 /// The largest part of a file or an output that is included, in bytes.
-const BYTES_MAX: u64 = 4 << 20;
+const BYTES_MAX: usize = 4 << 20;
+/// A program that takes longer is killed. A report is often needed on a machine on which something
+/// hangs.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Files of the kernel and the system. None of them contains secrets.
 const FILES: [&str; 14] = [
@@ -58,26 +64,21 @@ fn push(text: &mut String, title: &str, content: io::Result<String>) {
 }
 
 fn read(path: &str) -> io::Result<String> {
-    read_limited(File::open(path)?)
+    let mut bytes = Vec::new();
+    File::open(path)?.take(BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn run(program: &[&str]) -> io::Result<String> {
     let Some((name, args)) = program.split_first() else { return Ok(String::new()) };
-    let mut child = Command::new(name)
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()?;
-    let text = child.stdout.take().map_or_else(|| Ok(String::new()), read_limited);
-    child.wait()?;
-    text
-}
-
-fn read_limited(from: impl Read) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    from.take(BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let mut command = Command::new(name);
+    command.args(args).stdin(Stdio::null()).stderr(Stdio::null());
+    let capture = Capture::Output(BYTES_MAX);
+    let finished = child::run(&mut command, Group::Callers, capture, PROGRAM_TIMEOUT)?;
+    if finished.status.is_none() {
+        return Err(io::Error::other(format!("no result within {}", Span(PROGRAM_TIMEOUT))));
+    }
+    Ok(String::from_utf8_lossy(&finished.output.bytes).into_owned())
 }
 
 #[cfg(test)]
