@@ -5,6 +5,10 @@
 //! shared directory or a shared disk. The administration tool `cman` cannot access stores, so it
 //! runs this subcommand to add a witness or to change its keys, and reads the result as JSON.
 
+use crate::credentials::{
+    self, Keys,
+    key_file::{KeyFile, Server},
+};
 use crate::{
     Result,
     daemon::Daemon,
@@ -14,10 +18,6 @@ use crate::{
 };
 use clap::Args;
 use cman_config::{Location, Parsed, WitnessConfig};
-use cman_formats::credentials::{
-    self, Keys,
-    key_file::{KeyFile, Server},
-};
 use cman_tool_support::print;
 use serde::Serialize;
 use std::{

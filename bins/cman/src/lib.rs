@@ -40,6 +40,10 @@ mod verbs;
 mod virtual_machine;
 mod witness;
 
+// The fuzzer calls these parsers.
+pub use cluster::backup_file;
+pub use fencing::{options_syntax, reservation_output};
+
 use crate::ui::output;
 use std::{
     env,

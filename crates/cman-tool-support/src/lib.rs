@@ -1,8 +1,9 @@
-//! What the command-line tools have in common: arguments, failures, output, and the interface
-//! of a fence agent.
+//! What the command-line tools have in common: arguments, failures, output, files of
+//! `NAME=VALUE`, and the interface of a fence agent.
 #![forbid(unsafe_code)]
 
 pub mod arguments;
+pub mod assignments;
 pub mod background_log;
 mod failure;
 pub mod fence_agent;

@@ -1,7 +1,7 @@
 //! Fuzzes the reader of backups: the gzipped archives that an operator gives to `cman restore`.
 
 use crate::samples;
-use cman_formats::backup::{Backup, UNPACKED_BYTES_MAX};
+use cman_commands::backup_file::{Backup, UNPACKED_BYTES_MAX};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use std::io::{self, Read, Write};
 

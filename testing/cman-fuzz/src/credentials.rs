@@ -3,12 +3,10 @@
 //! a fence device.
 
 use crate::samples;
+use cman_commands::options_syntax;
 use cman_config::StoreKind;
 use cman_crypto::{ClusterKey, KeyFile, key::KEY_SIZE};
-use cman_formats::{
-    credentials::{self, Keys, key_file},
-    fence_options,
-};
+use cman_witness::credentials::{self, Keys, key_file};
 
 /// Gives the input to the parser of each kind of file.
 pub fn check(bytes: &[u8]) {
@@ -44,7 +42,7 @@ fn bucket_keys(kind: StoreKind, bytes: &[u8]) {
 /// of its input, so no option may contain a line break. The file must also not choose what the
 /// agent does, or to which node.
 fn options_of_fence_device(bytes: &[u8]) {
-    for option in fence_options::parse(bytes).unwrap_or_default() {
+    for option in options_syntax::parse(bytes).unwrap_or_default() {
         assert!(!option.name.contains(['=', '\r', '\n', '\0']));
         assert!(!option.value.contains(['\r', '\n', '\0']));
         assert!(!["action", "nodename", "port", "plug"].contains(&&*option.name));

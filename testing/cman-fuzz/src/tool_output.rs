@@ -2,7 +2,7 @@
 //! reservations of a disk array.
 
 use crate::samples;
-use cman_formats::reservations::{parse_keys, parse_reservation};
+use cman_commands::reservation_output::{parse_keys, parse_reservation};
 use cman_service::drbd::{self, ConfiguredResource, ResourceState};
 
 /// The name of the DRBD resource in the samples.

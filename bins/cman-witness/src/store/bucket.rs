@@ -6,8 +6,8 @@
 //! on all nodes, so their texts must not contain keys.
 
 use super::{http::Connector, objects::Objects};
+use crate::credentials::{self, Keys};
 use cman_config::{StoreKind, WitnessConfig};
-use cman_formats::credentials::{self, Keys};
 use cman_types::secret::HIDDEN;
 use cman_witness_log::{Problem, ProblemKind, RECORD_BYTES_MAX};
 use jiff::{SignedDuration, Timestamp};

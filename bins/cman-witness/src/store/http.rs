@@ -2,7 +2,7 @@
 //! log on shared storage that breaks ties in a cluster.
 
 use super::{addresses, certificates};
-use cman_formats::credentials::{CERTIFICATES, Keys, PROXY};
+use crate::credentials::{CERTIFICATES, Keys, PROXY};
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector},

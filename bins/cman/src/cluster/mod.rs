@@ -6,8 +6,10 @@
 //! | [`commands`] | one module for each command |
 //! | [`render`] | the daemon's replies as text and as JSON |
 //! | [`invitation`] | how a new machine receives the configuration and the key from a member |
+//! | [`backup_file`] | reads the file that `cman backup` writes |
 //! | [`report`] | the parts of the support archive |
 
+pub mod backup_file;
 pub(crate) mod commands;
 mod invitation;
 pub(crate) mod options;

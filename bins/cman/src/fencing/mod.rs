@@ -11,7 +11,7 @@
 //! | [`target`] | the configuration, and the node to fence |
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
-//! | [`options_file`] | the options of a device that only this node has |
+//! | [`options_file`], [`options_syntax`] | the options of a device that only this node has |
 //! | [`fence`], [`unfence`], [`status`] | one module for each kind of request |
 //! | [`agent`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |
@@ -21,7 +21,7 @@
 //! | [`jobs`], [`job_thread`] | what the fence service does with agents, and in which threads |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | when a fencing by SCSI reservations counts |
-//! | `reservations` | reads and changes the reservation of a disk |
+//! | `reservations`, [`reservation_output`] | reads and changes the reservation of a disk |
 //! | `roll_call` | shows that the other members have not gone on without this node |
 //! | [`report`] | the result of a request |
 
@@ -35,6 +35,7 @@ pub(crate) mod job_thread;
 pub(crate) mod jobs;
 pub(crate) mod listing;
 mod options_file;
+pub mod options_syntax;
 pub(crate) mod pacemaker;
 pub(crate) mod perform;
 mod plan;
@@ -43,6 +44,7 @@ pub(crate) mod record;
 pub(crate) mod report;
 pub(crate) mod request;
 mod requests;
+pub mod reservation_output;
 mod reservations;
 mod roll_call;
 pub(crate) mod signals;

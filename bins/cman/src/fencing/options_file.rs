@@ -2,8 +2,8 @@
 //! that stay out of the configuration. Every node gets the configuration, including nodes that only
 //! vote and should not know the password.
 
+use super::options_syntax::{BYTES_MAX, parse};
 use cman_config::{FenceDevice, FenceOption};
-use cman_formats::fence_options::{BYTES_MAX, parse};
 use cman_io::regular_file;
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 

@@ -8,13 +8,13 @@
 //! has none. So a node that has been fenced cannot regain its access through this module, however
 //! long it was paused (FR-15).
 
+pub(super) use super::reservation_output::Reservation;
 use super::{
     agent::{Outcome, Run, Supervisor},
+    reservation_output::{parse_keys, parse_reservation},
     signals::Signals,
 };
 use cman_config::FenceDevice;
-pub(super) use cman_formats::reservations::Reservation;
-use cman_formats::reservations::{parse_keys, parse_reservation};
 use std::time::Duration;
 
 /// The type "write exclusive, registrants only", which both agents use.

@@ -6,13 +6,16 @@
 
 use super::invite;
 use crate::{
-    cluster::{invitation::ClusterFiles, report::archive},
+    cluster::{
+        backup_file::{Backup, CONFIG, DIRECTORY, KEY},
+        invitation::ClusterFiles,
+        report::archive,
+    },
     config::files::is_standard,
     submit::Cluster,
     ui::{Answer, json::Schema, terminal},
 };
 use cman_config::Config;
-use cman_formats::backup::{Backup, CONFIG, DIRECTORY, KEY};
 use cman_io::{clock, regular_file, replace_file};
 use cman_tool_support::Failure;
 use serde::Serialize;

@@ -23,6 +23,7 @@ fn keys_of_s3_are_read_as_they_are_handed_out_and_other_secrets_stay_behind() {
         "[default]\naws_access_key_id = id\r\naws_secret_access_key\t= a/#b=\n",
         "# x\nexport AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY='a/#b='\nDB=hush",
         "access_key_id = id  # of May\nsecret_access_key = \"a/#b=\" ; secret",
+        "export AWS_ACCESS_KEY_ID=\"id\";\rexport AWS_SECRET_ACCESS_KEY='a/#b=';\r",
         "Access key ID,Secret access key\r\nid,a/#b=\r\n",
         "sep=;\nPassword;Access key ID;Secret access key\n\"x;y\";id;a/#b=\n;;\n",
         r#"{"AccessKey": {"UserName": "w", "AccessKeyId": "id", "SecretAccessKey": "a/#b="}}"#,
@@ -45,6 +46,7 @@ fn keys_of_azure_and_google_are_read() {
     let string = "DefaultEndpointsProtocol=https;AccountName=a;AccountKey=k==";
     for text in [
         "AZURE_STORAGE_ACCOUNT=a\nAZURE_STORAGE_KEY=k==",
+        "AccountName = a ; ours\nAccountKey = \"k==\" ; secret",
         string,
         &format!("AZURE_STORAGE_CONNECTION_STRING=\"{string}\""),
         &format!("{{\"connectionString\": \"{string}\"}}"),

@@ -3,6 +3,7 @@
 //! Providers and tools hand such keys out as JSON, as CSV, or as lines of `NAME = VALUE`. The
 //! operator does not have to say which, so the format is detected from the content.
 
+use cman_tool_support::assignments::{self, Line, without_quotes_or_comment};
 use serde_json::Value;
 
 const CSV_DELIMITERS: &[u8] = b",;\t|";
@@ -80,19 +81,14 @@ impl Fields {
     }
 
     fn add_lines(&mut self, text: &str) -> Result<(), String> {
-        let lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim);
-        for (line, number) in lines.zip(1..) {
-            if line.is_empty() || line.starts_with(['#', ';', '[']) {
-                continue;
-            }
-            let (name, value) = line
-                .trim_start_matches("export ")
-                .split_once(['=', ':'])
-                .ok_or_else(|| format!("line {number} is not `NAME = VALUE`"))?;
+        for Line { number, assignment } in assignments::lines(text) {
+            let (name, value) =
+                assignment.ok_or_else(|| format!("line {number} is not `NAME = VALUE`"))?;
+            let value = bare_value(value);
             if CONNECTION_STRING_STARTS.contains(&name) && value.contains(';') {
-                self.add_connection_string(without_quotes_or_comment(line));
+                self.add_connection_string(&format!("{name}={value}"));
             } else {
-                self.add(name, without_quotes_or_comment(value));
+                self.add(name, value);
             }
         }
         Ok(())
@@ -118,12 +114,12 @@ fn normalize_name(name: &str) -> String {
     rest.unwrap_or(&name).to_owned()
 }
 
-fn without_quotes_or_comment(value: &str) -> &str {
+/// Removes quotes and a comment. Unlike a password, a key contains no quotes, so a quoted key ends
+/// at the next quote, even if something follows, such as the `;` of a shell script.
+fn bare_value(value: &str) -> &str {
     let value = value.trim();
     let quoted = ['"', '\''].iter().find_map(|&quote| value.strip_prefix(quote)?.split_once(quote));
-    let has_comment = |(_, rest): &(&str, &str)| rest.trim_start().starts_with(['#', ';']);
-    let commented = value.split_once(char::is_whitespace).filter(has_comment);
-    quoted.or(commented).map_or(value, |(value, _)| value)
+    quoted.map_or_else(|| without_quotes_or_comment(value), |(key, _)| key)
 }
 
 /// Reads the text as CSV. Returns `None` unless it has a row of headings with a column for the
@@ -139,7 +135,7 @@ fn parse_csv(text: &str, delimiter: u8) -> Option<Fields> {
     let mut fields = Fields::default();
     for row in rows {
         for (name, value) in headings.iter().zip(&row) {
-            fields.add(name, without_quotes_or_comment(value));
+            fields.add(name, bare_value(value));
         }
     }
     Some(fields)

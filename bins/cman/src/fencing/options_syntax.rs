@@ -5,6 +5,7 @@
 //! scripts and INI files.
 
 use cman_config::FenceOption;
+use cman_tool_support::assignments::{self, Line, without_quotes_or_comment};
 
 /// The size of the largest file that is accepted.
 pub const BYTES_MAX: u64 = 16 << 10;
@@ -23,18 +24,11 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<FenceOption>, String> {
     }
 
     let mut options = Vec::new();
-    let lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim);
-    for (line, number) in lines.zip(1..) {
-        if line.is_empty() || line.starts_with(['#', ';', '[']) {
-            continue;
-        }
-
-        let line = line.strip_prefix("export ").unwrap_or(line);
+    for Line { number, assignment } in assignments::lines(&text) {
         let is_name = |name: &str| {
             !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c))
         };
-        let pair = line.split_once(['=', ':']).map(|(name, value)| (name.trim(), value));
-        let Some((name, value)) = pair.filter(|(name, _)| is_name(name)) else {
+        let Some((name, value)) = assignment.filter(|(name, _)| is_name(name)) else {
             return Err(format!("lacks NAME=VALUE on line {number}"));
         };
         if NOT_IN_FILE.contains(&name) {
@@ -46,27 +40,6 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<FenceOption>, String> {
         });
     }
     Ok(options)
-}
-
-/// A value without the quotes around it, and without a comment after it. Quotes and `#` within a
-/// password stay.
-fn without_quotes_or_comment(value: &str) -> &str {
-    let value = value.trim();
-    let is_comment = |rest: &str| {
-        rest.starts_with(char::is_whitespace) && rest.trim_start().starts_with(['#', ';'])
-    };
-
-    // A quote closes the value only if nothing but a comment follows it.
-    for quote in ['"', '\''] {
-        let Some(inner) = value.strip_prefix(quote) else { continue };
-        let mut ends = inner.match_indices(quote).map(|(at, _)| (&inner[..at], &inner[at + 1..]));
-        if let Some((quoted, _)) = ends.find(|(_, rest)| rest.is_empty() || is_comment(rest)) {
-            return quoted;
-        }
-    }
-
-    let mut ends = value.char_indices().map(|(at, _)| value.split_at(at));
-    ends.find(|(_, rest)| is_comment(rest)).map_or(value, |(value, _)| value)
 }
 
 #[cfg(test)]
@@ -95,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_password_keeps_its_own_quotes_and_comment_characters() {
-        for value in ["#a", "a#b;c", "\"a", "'a'b", "a=b:c", "it's"] {
+        for value in ["#a", "a#b;c", "\"a", "'a'b", "a=b:c", "it's", "a\\n\\"] {
             assert_eq!(password(format!("password={value}").as_bytes()), value);
         }
         assert_eq!(password(b"password=\"a #\"b\" # c"), "a #\"b");
