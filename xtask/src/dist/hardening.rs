@@ -9,7 +9,7 @@ use std::{fs, path::Path};
 
 /// The programs that contain the C code of AWS-LC. Rust code has no use for a stack protector or
 /// for fortified functions, so the others show neither.
-const WITH_C_CODE: [&str; 3] = ["cmand", "cman", "cman-witness"];
+const WITH_C_CODE: [&str; 2] = ["cmand", "cman-witness"];
 
 const ELF_MAGIC: &[u8] = b"\x7fELF";
 
