@@ -10,7 +10,7 @@ use cman_client::{
     fake_daemon::{self, FakeDaemon},
     ipc::{
         Message, NetworkPathsReply, NodeStatus, NodesReply, Reply, Request as DaemonRequest,
-        StatusReply, nodes::NodeState, status::QuorumStatus,
+        StatusReply, forecast::Assessment, nodes::NodeState, status::QuorumStatus,
     },
 };
 use cman_types::NodeId;
@@ -72,6 +72,12 @@ impl WebServer {
                 }
                 DaemonRequest::Nodes => Reply::Nodes(NodesReply { nodes: vec![node()] }),
                 DaemonRequest::NetworkPaths => Reply::NetworkPaths(NetworkPathsReply::default()),
+                DaemonRequest::Assessment => {
+                    let diagnosis = fake_daemon::diagnosis(&status(), &[node()]);
+                    Reply::Assessment(Box::new(Assessment { diagnosis, ..Assessment::default() }))
+                }
+                DaemonRequest::Releases => Reply::Releases(Vec::new()),
+                DaemonRequest::Outages => Reply::Outages(Vec::new()),
                 _ => Reply::Done,
             })]
         });

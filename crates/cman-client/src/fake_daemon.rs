@@ -233,9 +233,12 @@ pub fn member_node(id: NodeId, name: &str) -> NodeStatus {
 pub fn diagnosis(status: &StatusReply, nodes: &[NodeStatus]) -> Diagnosis {
     let problems = status.alarms.iter().map(|alarm| Problem::new(ProblemCode::Other, alarm));
     let members = nodes.iter().filter(|node| node.state == NodeState::Member);
-    let (members, votes) = members.map(|node| (node.id, node.votes)).unzip();
+    let (members, votes): (_, Vec<u32>) = members.map(|node| (node.id, node.votes)).unzip();
 
-    let counts = vec![VoteCount { votes, needed: status.quorum.needed }];
+    // The votes that belong to no member are those of a quorum device.
+    let device_votes = status.quorum.votes.saturating_sub(votes.iter().sum());
+    let needed = status.quorum.needed.saturating_sub(device_votes);
+    let counts = vec![VoteCount { votes, needed }];
     let redundancy = Redundancy { members, counts, ..Redundancy::default() };
     Diagnosis { problems: problems.collect(), redundancy, ..Diagnosis::default() }
 }

@@ -9,8 +9,11 @@ use crate::{
     support::{Machine, Process, Ran, file, refusal, reply, stderr_on_terminal},
 };
 use cman_client::ipc::{
-    ClassicRequest, ErrorCode, Event, EventMessage, Message, NodeStatus, NodesReply, Reply,
-    Request, StatusReply, event::ConfigEvent, nodes::NodeState, status::State,
+    ClassicRequest, ErrorCode, Message, NodeStatus, NodesReply, Reply, Request, StatusReply,
+    diagnosis::Diagnosis,
+    nodes::NodeState,
+    problems::{Problem, ProblemCode},
+    status::State,
 };
 use cman_client::{Connection, Socket};
 use std::{
@@ -219,17 +222,15 @@ fn a_refused_or_invalid_reload_is_reported() {
 fn a_reload_names_changes_that_need_a_restart() {
     let text = "version 5 of cluster.conf is in force, except for changes that need a restart: \
                 node 4 (n4) is new";
-    let answer = daemon(StatusReply { alarms: vec![text.into()], ..healthy() });
+    let answer = daemon(healthy());
     let machine = Machine::with_daemon(move |request| {
-        if request != Request::PastEvents {
+        if request != Request::Diagnosis {
             return answer(request);
         }
-        let event = |config_version, text: &str| {
-            let event =
-                Event::Config(ConfigEvent { config_version, other: None, text: text.to_owned() });
-            Message::Event(EventMessage { at: 1, monotonic_ns: 1, event })
-        };
-        vec![event(4, "older"), event(5, text), Message::Reply(Reply::Done)]
+        let needs_restart =
+            |node, text| Problem::new(ProblemCode::ConfigNeedsRestart, text).on(id(node));
+        let problems = vec![needs_restart(4, "on another node"), needs_restart(1, text)];
+        reply(Reply::Diagnosis(Box::new(Diagnosis { problems, ..Diagnosis::default() })))
     });
 
     let ran = machine.run("version -r");
