@@ -92,7 +92,7 @@ fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String
     };
 
     // A malformed name and a template are errors. So are cman's own units, except that those which
-    // earlier releases accepted only get a warning, and remain usable.
+    // a stored configuration may have only get a warning, and remain usable.
     let message = format!("the unit \"{}\" {problem}", shown(text));
     let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
     let code = if is_usable { Code::OwnUnit } else { Code::BadService };

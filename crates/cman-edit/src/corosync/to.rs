@@ -47,7 +47,7 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     let document = file.document()?;
     let root = document.root_element();
 
-    // `feature_level` has no effect, and the tolerance gets a special one.
+    // `feature_level` has no effect, and the tolerance gets a report of its own.
     let unreported = ["name", "config_version", LEVEL_ATTRIBUTE, "tolerance"];
     let mut not_converted = Vec::new();
     list_unconverted(root, "/cluster", &unreported, &mut not_converted);

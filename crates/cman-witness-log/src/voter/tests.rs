@@ -49,6 +49,8 @@ struct Bench {
     voter: Voter,
     /// Record n is at index n - 1.
     log: Vec<Vec<u8>>,
+    /// The time before which the last vote does not count.
+    clear_at: Instant,
     now: Instant,
     requests: usize,
 }
@@ -58,7 +60,7 @@ impl Bench {
     fn new() -> Self {
         let log = vec![Record::first(ids_of("1 2").unwrap()).encode("a", 1)];
         let voter = Voter::new(NodeId::new(1).unwrap(), "a".into(), NO_SOLE_VOTE);
-        Self { voter, log, now: Instant::ZERO, requests: 0 }
+        Self { voter, log, clear_at: Instant::ZERO, now: Instant::ZERO, requests: 0 }
     }
 
     /// Replaces the voter with a new one.
@@ -112,8 +114,12 @@ impl Bench {
                     self.voter.on_answer(self.now, id, answer);
                     self.voter.advance(self.now, question);
                 }
-                Output::Vote { .. } if told.last() == Some(&Vote) => {}
-                Output::Vote { .. } => told.push(Vote),
+                Output::Vote { clear_at, .. } => {
+                    self.clear_at = clear_at;
+                    if told.last() != Some(&Vote) {
+                        told.push(Vote);
+                    }
+                }
                 Output::Share => told.push(Share),
                 Output::Withdraw => told.push(Withdraw),
             }
@@ -126,7 +132,7 @@ impl Bench {
 #[test]
 fn a_record_is_written_only_when_the_members_change_and_a_round_has_two_reads() {
     let mut bench = Bench::new();
-    assert_eq!(bench.run(&question(5, "1 2")), [Vote]);
+    assert_eq!(bench.run(&question(5, "1 2")), [Share, Vote]);
     assert_eq!(bench.log.len(), 2);
 
     // A new view with the same members needs no record.
@@ -188,17 +194,17 @@ fn only_a_named_node_with_a_newer_question_writes() {
 #[test]
 fn a_vote_that_other_nodes_had_in_between_is_withdrawn_and_cast_anew() {
     let mut bench = Bench::new();
-    bench.run(&question(7, "1"));
+    bench.run(&question(7, "1 3"));
 
     // A delayed write from view 6 takes effect after the record for view 7.
-    bench.append(&question(6, "1 2"));
-    assert_eq!(bench.run(&question(7, "1")), [Withdraw, Vote]);
+    bench.append(&question(6, "1 2 3"));
+    assert_eq!(bench.run(&question(7, "1 3")), [Share, Withdraw, Vote]);
 
-    // Node 2 has already written the record for view 8, which this node has not reached yet. That
-    // record names both nodes, so nothing is withdrawn.
-    bench.append(&question(8, "1 2"));
-    assert_eq!(bench.run(&question(7, "1")), []);
-    assert_eq!(bench.run(&question(8, "1 2")), [Vote]);
+    // Node 3 has already written the record for view 8, which this node has not reached yet. That
+    // record names all nodes, so nothing is withdrawn.
+    bench.append(&question(8, "1 2 3"));
+    assert_eq!(bench.run(&question(7, "1 3")), []);
+    assert_eq!(bench.run(&question(8, "1 2 3")), [Vote]);
 }
 
 /// The store may have been emptied or restored, so the voter neither votes nor writes (W-03).
@@ -224,15 +230,22 @@ fn a_log_that_has_lost_or_changed_its_last_record_gives_no_vote() {
     assert_eq!(bench.voter.standing(bench.now), Standing::Lost(3));
 }
 
-/// Node 2 may still act on the previous record for its hold of 10 s. The voter holds back its vote
-/// for whatever part of that time the node's own wait does not cover (W-07).
+/// Node 2 may still act on the previous record for its hold of 10 s. The voter reports the end of
+/// that time with each vote, for as long as the node's own wait does not cover it (W-07).
 #[test]
 fn a_new_vote_waits_for_the_longer_hold_of_the_previous_record() {
     let mut bench = Bench::new();
     bench.run(&Question { hold: POLL * 10, wait: POLL * 11, ..question(5, "1 2") });
-    let silent_rounds = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
-    // The remaining 6.5 s are 13 rounds of half a second.
-    assert_eq!(silent_rounds, 13, "10 s, of which the node itself waits 3.5 s");
+
+    assert_eq!(bench.run(&question(6, "1")), [Vote]);
+    let end_of_hold = bench.now + POLL * 10;
+
+    // The node itself waits 3.5 s. The remaining 6.5 s are 13 rounds of half a second.
+    for _ in 0..13 {
+        assert_eq!(bench.clear_at, end_of_hold);
+        assert_eq!(bench.run(&question(6, "1")), [Vote]);
+    }
+    assert_eq!(bench.clear_at, Instant::ZERO);
 }
 
 /// Before the voter writes a record that names a second node, it has its node give up the sole vote
@@ -415,7 +428,7 @@ fn a_consent_is_for_one_record_and_one_question() {
 
     let again = question(7, "1 2");
     bench.voter.on_consent(partner, Consent { after: 2, stamp: Stamp::of(&again) });
-    assert_eq!(bench.run(&again), [Vote]);
+    assert_eq!(bench.run(&again), [Share, Vote]);
     assert_eq!(bench.log.len(), 3);
 }
 
