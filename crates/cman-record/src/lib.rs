@@ -37,8 +37,8 @@ pub use record::{Record, RecordingHeader};
 pub use recorder::{Chunk, Recorder};
 pub use recording_cipher::RecordingCipher;
 
-/// The first bytes of a recording, before the digit of its format.
+/// The first bytes of a recording, before the character that names its format.
 pub const MAGIC: &[u8; 7] = b"CMANREC";
 
 /// The format that is written and read here.
-pub const FORMAT: u8 = b'9';
+pub const FORMAT: u8 = b'A';

@@ -288,7 +288,7 @@ mod tests {
     fn other_files_are_refused() {
         let error = |bytes: &[u8]| read(bytes).1.unwrap_err().to_string();
         assert!(error(b"PNG and so on").contains("not a recording"));
-        assert!(error(b"CMANREC1\x01").contains("has format 1, this program reads format 9"));
+        assert!(error(b"CMANREC1\x01").contains("has format 1, this program reads format A"));
         assert!(error(b"CMANRECZ\x01").contains("has format Z"));
     }
 

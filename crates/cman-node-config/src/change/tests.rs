@@ -4,8 +4,10 @@
 //! service `app`, and so be running it. Or it may be absent, and either fenced or not.
 
 use super::*;
+use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
 use cman_ipc::locks::ListedLock;
 use cman_reports::{Content, HolderState, ServiceReport};
+use cman_service::drbd;
 use cman_types::NodeId;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
@@ -302,10 +304,13 @@ fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
     assert_eq!(check(&db("nodes='n1,n2' discarded_copy='n1'"), &no_reports), Ok(()));
     assert_eq!(check(&db("nodes='n1,n3'"), &no_reports), Ok(()));
 
-    // n2 reports that its copy is in sync. Such a report travels as the note of a lock request.
-    let name = LockName::new("service/?/drbd/report/db").unwrap();
-    let note = r#"{"copy":{"node":2,"state":"Current","link":"Connected"}}"#.to_owned();
-    let terms = LockTerms { note, ..LockTerms::new(name) };
+    // n2 reports that its copy is in sync.
+    let copy = DataCopy {
+        state: CopyState::Current,
+        link: CopyLink::Connected,
+        ..DataCopy::unknown(n2())
+    };
+    let terms = drbd::Report { copy, confirms: None, has_mark: false }.terms("db").unwrap();
     let listed = vec![ListedLock { node: n2(), terms, token: None, hindrance: None }];
     assert_eq!(check(&trusted, &ServiceHolders { listed, ..no_reports }), Ok(()));
 }

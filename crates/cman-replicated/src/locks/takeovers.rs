@@ -200,8 +200,8 @@ impl Takeovers {
         let mut missed = Vec::new();
         for (&node, snapshots) in all.iter().filter(|(node, _)| **node != me) {
             let first = snapshots.aged_grants.iter().map(|(name, grant)| (name, *grant));
-            // A member also reports the latest token of each lock, and version 0.6.0 reports only
-            // those. They come without an age, so they count as granted just now.
+            // A member also reports the latest token of each lock. These come without an age, so
+            // they count as granted just now.
             let just_now = |token| AgedGrant { token, age: Duration::ZERO };
             let latest =
                 snapshots.issued_tokens.iter().map(|(name, token)| (name, just_now(token)));

@@ -637,9 +637,12 @@ fn all_members_know_the_guard_of_a_lost_node() {
     cluster.run();
     assert_eq!((known(&cluster, 1), known(&cluster, 3)), (None, None));
 
-    // A promise can be withdrawn.
+    // A promise can be withdrawn. The answer comes when the members have stored that (FR-21).
     assert_eq!(ask(&mut cluster, 3, 3, promise()), Ok(()));
-    assert_eq!(ask(&mut cluster, 3, 3, withdrawal), Ok(()));
+    request(&mut cluster, 3, 3, withdrawal).unwrap();
+    cluster.store_memories();
+    let answer = cluster.answers(3).pop().unwrap().event;
+    assert!(matches!(&answer, ClientEvent::Fence(event) if event.result.is_ok()), "{answer:?}");
     assert_eq!(known(&cluster, 1), None);
 }
 

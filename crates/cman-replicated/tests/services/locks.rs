@@ -3,7 +3,7 @@
 //! A node has quorum until its *lease* ends, and these tests simply dictate those times. Messages
 //! are delivered at once. The simulator checks the locks under real faults.
 
-use crate::cluster::node_id;
+use crate::cluster::{AlwaysMajority, node_id};
 use cman_replicated::{
     ClientEvent, LockOutcome, LockRequest, Output, ReplicatedState, Session, ViewInfo,
     locks::{LockName, LockTerms},
@@ -69,6 +69,7 @@ fn run(nodes: &mut [ReplicatedState; 2], lease_ends: [Instant; 2], seconds: u64)
         let now = Instant::ZERO + Duration::from_millis(100 * tenth);
         for (index, id) in [(0, 1), (1, 2)] {
             nodes[index].on_lease(now, lease_ends[index]);
+            nodes[index].keep_memory(now, &AlwaysMajority);
             while let Some(output) = nodes[index].poll() {
                 match output {
                     Output::Multicast { payload, .. } => {
@@ -80,6 +81,7 @@ fn run(nodes: &mut [ReplicatedState; 2], lease_ends: [Instant; 2], seconds: u64)
                         assert!(matches!(event.outcome, LockOutcome::Granted(_)), "{event:?}");
                         grants.push(Granted { node: id, in_second: tenth / 10 });
                     }
+                    Output::Remember { number, .. } => nodes[index].on_remembered(number),
                     _ => {}
                 }
             }

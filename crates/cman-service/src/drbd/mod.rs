@@ -41,4 +41,4 @@ pub use settings::{
 };
 pub use state::{DiskState, ResourceState, Suspension};
 pub use status::{alarms, copies, narrow_places, override_command};
-pub use table::{CopyLock, PartnerView};
+pub use table::{CopyLock, PartnerView, Report};

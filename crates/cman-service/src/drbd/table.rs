@@ -54,13 +54,13 @@ pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadL
 
 /// What a keeper publishes about its copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
-    pub(super) copy: DataCopy,
+pub struct Report {
+    pub copy: DataCopy,
     /// The fencing token of the partner's copy lock that this node confirms (DR-05).
-    pub(super) confirms: Option<u64>,
+    pub confirms: Option<u64>,
     /// Whether DRBD has stored on this node that the peer is outdated, so that this node wrote
     /// last. This is called the *mark*.
-    pub(super) has_mark: bool,
+    pub has_mark: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,7 +74,8 @@ impl Content for ReportMessage {
 }
 
 impl Report {
-    pub(super) fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
+    /// The request that publishes the report.
+    pub fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
         let name = LockName::internal(&format!("drbd/report/{service}"))?;
         Ok(ReportMessage { service: service.to_owned(), report: *self }.to_message(name))
     }

@@ -21,9 +21,11 @@ use bytes::Bytes;
 use client::Clients;
 use cman_replicated::{
     ClientError, ClientEvent, ClientRequest, GroupError, GroupName, GroupRequest, Output, Process,
-    ReplicatedState, Session, ViewInfo,
+    ReplicatedState, Session, ViewInfo, fencing::Votes,
 };
-use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Prng, Salt, View, ViewId};
+use cman_types::{
+    Epoch, Incarnation, Instant, Member, MemberId, NodeId, NodeSet, Prng, Salt, View, ViewId,
+};
 use core::time::Duration;
 use history::{Cause, History};
 use std::{
@@ -40,6 +42,31 @@ const SNAPSHOT_KIND: u8 = 0;
 
 /// A probability of one half, in the parts per million that [`Prng::chance`] takes.
 const HALF: u64 = 500_000;
+
+/// A node writes its memory in one round, and reports that in the next. A change of the replicated
+/// state can precede and follow that.
+const STORING_ROUNDS: usize = 4;
+
+/// The votes of a cluster in which the members are always a majority.
+pub(crate) struct AlwaysMajority;
+
+impl Votes for AlwaysMajority {
+    fn is_majority(&self, _: &NodeSet) -> bool {
+        true
+    }
+
+    fn is_majority_with_witness(&self, _: &NodeSet) -> bool {
+        false
+    }
+
+    fn is_indispensable(&self, _: &NodeSet) -> bool {
+        true
+    }
+
+    fn witness_streak(&self) -> Option<u64> {
+        None
+    }
+}
 
 /// A message that has got its position in a stream.
 #[derive(Clone, Debug)]
@@ -458,6 +485,20 @@ impl Cluster {
         }
     }
 
+    /// Lets all nodes store what they know about fencing, and tell each other that they have. The
+    /// disks are instant.
+    pub(crate) fn store_memories(&mut self) {
+        let ids: Vec<_> = self.nodes.keys().copied().collect();
+        for _ in 0..STORING_ROUNDS {
+            for &id in &ids {
+                let now = self.now;
+                self.node(id).services.keep_memory(now, &AlwaysMajority);
+                self.handle_outputs(id, Cause::Local, None);
+            }
+            self.run();
+        }
+    }
+
     /// Carries out everything that a node has output because of `cause`, and checks the invariants.
     fn handle_outputs(&mut self, id: u32, cause: Cause, next_stream: Option<usize>) {
         let node = self.nodes.get_mut(&id).unwrap();
@@ -479,7 +520,7 @@ impl Cluster {
                 Output::Multicast { payload, .. } => node.queue.push_back(payload),
                 // No test here needs this event.
                 Output::Announced { .. } => {}
-                Output::Remember { .. } => panic!("these tests keep no memory"),
+                Output::Remember { number, .. } => node.services.on_remembered(number),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
                 Output::LockConflict(conflict) => panic!("{conflict:?}"),
                 Output::Returned(report) => assert_eq!(report.conflicts, []),

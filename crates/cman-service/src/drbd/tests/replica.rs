@@ -65,7 +65,7 @@ fn confirms_partner(actions: &[DrbdAction]) -> bool {
         let DrbdAction::Publish(Some(terms)) = action else { return false };
         let node = node(2);
         let locks = [ListedLock { node, terms: terms.clone(), token: None, hindrance: None }];
-        crate::drbd::table::Report::all("db", &locks)[&node].confirms == Some(PARTNER_TOKEN)
+        crate::drbd::Report::all("db", &locks)[&node].confirms == Some(PARTNER_TOKEN)
     })
 }
 

@@ -89,10 +89,12 @@ fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
     assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate(Some(FAILED_CHECK))]);
 
     assert_eq!(bench.send(holder_elsewhere(Starting)), []);
-    assert_eq!(bench.send(holder_elsewhere(Running)), [Release, unproven_candidate()]);
 
     // The failed start is still reported, so the cluster does not count on this node as a standby.
-    assert!(bench.service.back_off.failed_start.is_some(), "it is still no standby");
+    let failed_start = Some(FAILED_CHECK.into());
+    let untried = Candidacy { failed_start, is_unproven: true, ..Candidacy::default() };
+    let request = request_with(ServiceReport::Candidate(untried));
+    assert_eq!(bench.send(holder_elsewhere(Running)), [Release, request]);
 }
 
 /// The operator may have repaired the cause (KP-17).
