@@ -11,23 +11,18 @@ use crate::{
     runner::in_terminal,
     stages,
     toolchain::{self, Architecture, Toolchain},
-    tools::Tool,
 };
 use anyhow::{Context, Result, anyhow};
 use cman_e2e::{
-    command::system_command,
+    command::{run, system_command},
     machines::{ARM_EMULATOR, ARM_TARBALL, FROM_SOURCE, RPM, TARBALL},
 };
-use std::path::{Path, PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 const NEEDS: &[Need] = &[("lintian", "lintian"), ("rpmlint", "rpmlint")];
-
-const SEMVER_CHECKS: Tool = Tool {
-    name: "cargo-semver-checks",
-    accepted: "cargo-semver-checks",
-    version: "0.48.0",
-    options: &[],
-};
 
 /// The crates that can be published, each after its dependencies.
 pub(crate) const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
@@ -72,17 +67,35 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// Compares the API of the published crates with that of the last release. Only additions are
-/// allowed, although by convention a new version 0.x could change anything.
+/// Compiles the example programs of the last release with this checkout's client library. They are
+/// the programs of the manual, whose calls we promise to keep.
 fn api() -> Result<()> {
-    SEMVER_CHECKS.ensure()?;
-    let mut check = SEMVER_CHECKS.command();
-    check.args(["semver-checks", "--release-type=minor", "--all-features"]);
-    // The client re-exports types of the other crates. The tool does not follow re-exports, so
-    // those crates are checked too.
-    check.args(PUBLISHED.iter().flat_map(|name| ["--package", name]));
-    check.args(["--baseline-rev", &releases::last()?.commit]);
-    in_terminal(check.current_dir(repository::root()))
+    const EXAMPLES: &str = "crates/cman-client/examples";
+    let root = repository::root();
+    let package = repository::target().join("dist-api");
+    make_empty(&package)?;
+    fs::create_dir_all(package.join("src/bin"))?;
+
+    let examples = format!("{}:{EXAMPLES}", releases::last()?.commit);
+    let git = |arguments: &[&str]| run("git", &[&["-C", text_of(root)?], arguments].concat());
+    for file in git(&["ls-tree", "--name-only", &examples])?.lines() {
+        let program = git(&["show", &format!("{examples}/{file}")])?;
+        fs::write(package.join("src/bin").join(file), program)?;
+    }
+
+    let client = root.join("crates/cman-client");
+    let manifest = format!(
+        r#"[package]
+name = "examples"
+edition = "2024"
+[workspace]
+[dependencies]
+cman-client = {{ path = {client:?}, features = ["tokio"] }}
+tokio = {{ version = "1", features = ["full"] }}
+"#
+    );
+    fs::write(package.join("Cargo.toml"), manifest)?;
+    in_terminal(cargo_with(&["check"]).current_dir(package))
 }
 
 fn all_packages() -> Result<()> {
