@@ -14,7 +14,7 @@ use crate::{
 };
 use anyhow::{Context, Result, anyhow};
 use cman_e2e::{
-    command::{run, system_command},
+    command::{self, system_command},
     machines::{ARM_EMULATOR, ARM_TARBALL, FROM_SOURCE, RPM, TARBALL},
 };
 use std::{
@@ -45,7 +45,7 @@ enum Check {
     Crates,
     /// Build the documentation of all crates; `lint` builds only that of the client
     Rustdoc,
-    /// Compare the Rust API of the client with that of the last release
+    /// Compile the example programs of the last release with this client library
     Api,
     /// Make a cluster with the programs of `cargo install --git`
     Install,
@@ -77,7 +77,8 @@ fn api() -> Result<()> {
     fs::create_dir_all(package.join("src/bin"))?;
 
     let examples = format!("{}:{EXAMPLES}", releases::last()?.commit);
-    let git = |arguments: &[&str]| run("git", &[&["-C", text_of(root)?], arguments].concat());
+    let git =
+        |arguments: &[&str]| command::run("git", &[&["-C", text_of(root)?], arguments].concat());
     for file in git(&["ls-tree", "--name-only", &examples])?.lines() {
         let program = git(&["show", &format!("{examples}/{file}")])?;
         fs::write(package.join("src/bin").join(file), program)?;
