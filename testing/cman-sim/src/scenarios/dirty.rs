@@ -20,6 +20,7 @@ use super::{
     },
 };
 use crate::{
+    clock::nanos,
     cluster::Cluster,
     triggers::{TriggerPoint, TriggeredFault},
     violation::{Check, Violation},
@@ -352,10 +353,14 @@ fn unreported(world: &mut World) -> Check {
 
     world.repair(&paths);
     let rest: Vec<usize> = others(world, &[dirty]);
-    wait_together(world, token_timeout(world) * 5, &rest)?;
     // The dirty member is left out of the merged view itself, and not evicted by a second one.
-    let views = world.installed.iter().filter(|(_, host)| *host == its_coordinator).count();
-    expect(world, views == 1, format!("{views} views of its coordinator: it came at once"))?;
+    world.installed.clear();
+    world.run_while(world.now + nanos(token_timeout(world) * 5), |world| {
+        world.installed.iter().all(|&(_, host)| host != its_coordinator)
+    })?;
+    let members = world.hosts[its_coordinator].view().map(|view| view.members.len());
+    expect(world, members == Some(rest.len()), format!("{members:?} members in the next view"))?;
+    wait_together(world, token_timeout(world) * 5, &rest)?;
     wait_disallowed(world, dirty)
 }
 

@@ -78,6 +78,8 @@ pub(super) fn in_rounds(
         settle(world)?;
         let mut machines = Machines::new(world, method, prng.next_u64());
         for _ in 0..rounds {
+            // The guards need a moment to make their promises.
+            machines.run(world, token_timeout(world))?;
             round(&mut machines, world, prng)?;
             world.heal();
             machines.restore(world)?;

@@ -336,8 +336,8 @@ fn firewall_switched_on_later(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Two members take part in the view changes for a crash and a restart, but receive no messages in
-/// the new views. Both must be evicted in a single further view change (G-24, R-56o).
+/// Two members take part in the view change for a restart, but receive no messages in the new
+/// view. Both must be evicted in a single further view change (G-24, R-56o).
 fn blocked_at_two_members(world: &mut World) -> Check {
     settle(world)?;
     let restarting = member(world);
@@ -346,12 +346,15 @@ fn blocked_at_two_members(world: &mut World) -> Check {
     let mut deaf = others(world, &[restarting, coordinator]);
     let healthy_members = deaf.split_off(2);
 
+    world.crash(restarting);
+    wait_together(world, token_timeout(world) * 2, &remaining)?;
+    // The members exchange messages after a loss. Without those, they could not join a ballot.
+    world.run_for(token_timeout(world))?;
+
     for &host in &deaf {
         world.network.data.close(host);
     }
 
-    world.crash(restarting);
-    wait_together(world, token_timeout(world) * 2, &remaining)?;
     world.start(restarting);
     wait_together(world, token_timeout(world) * 2, &all_hosts(world))?;
 

@@ -312,8 +312,8 @@ fn with_faults() -> Vec<Scenario> {
         ),
         scenario(
             "late-answers",
-            "old answers reach a node whose vote was taken: it stops before the other one acts",
-            pair(),
+            "old answers reach a half whose vote was taken: it stops before the other one acts",
+            witness::cluster(4, TOKEN, POLL),
             late_answers,
         ),
         scenario(
@@ -529,22 +529,22 @@ fn was_away(world: &mut World) -> Check {
     split(world, &[0]);
     world.start(1);
     world.run_for(LONG / 4)?;
-    taken_by(world, 1, |_| Ok(()))
+    taken_by(world, &[1], |_| Ok(()))
 }
 
-/// An operator takes the vote for `host`, although the other node is still running. `meanwhile`
-/// runs as soon as the new record exists. The other node must stop before `host` acts, which the
+/// An operator takes the vote for `hosts`, although the other nodes are still running. `meanwhile`
+/// runs as soon as the new record exists. The other nodes must stop before `hosts` act, which the
 /// checkers verify.
-fn taken_by(world: &mut World, host: usize, meanwhile: impl Fn(&mut World) -> Check) -> Check {
+fn taken_by(world: &mut World, hosts: &[usize], meanwhile: impl Fn(&mut World) -> Check) -> Check {
     let records = |world: &World| world.witness.as_ref().map(|witness| witness.records.len());
     let before = records(world);
     let end = world.now + nanos(LONG);
     if let Some(witness) = &mut world.witness {
-        witness.take(host);
+        witness.take(hosts[0]);
     }
     world.run_while(end, |world| records(world) == before)?;
     meanwhile(world)?;
-    until(world, LONG, "the node acts that has taken it", |world| acts_alone(world, &[host]))
+    until(world, LONG, "the side acts that has taken it", |world| acts_alone(world, hosts))
 }
 
 /// Splits the hosts while only host 0 reaches the store. When that host acts, host 1 gets the store
@@ -557,21 +557,28 @@ fn host_0_wins_split(world: &mut World) -> Check {
     world.run_for(POLL * 2)
 }
 
-/// The store's answers to host 0 take longer and longer, so they still confirm its vote after an
+/// The store's answers to one half take longer and longer, so they still confirm its vote after an
 /// operator has taken it. The vote must expire by when each request was sent, and not by when its
-/// answer arrives (W-04).
+/// answer arrives (W-04). Each half has two nodes, because a sole vote does not expire.
 fn late_answers(world: &mut World) -> Check {
-    host_0_wins_split(world)?;
+    let (winners, losers) = ([0, 1], [2, 3]);
+    let connect = |world: &mut World, half: [usize; 2], access| {
+        half.into_iter().for_each(|host| set_store_access(world, host, access));
+    };
+    connect(world, losers, away());
+    split(world, &winners);
+    until(world, LONG, "one half acts", |world| acts_alone(world, &winners))?;
+    connect(world, losers, StoreAccess::default());
 
     for answer_delay in [ms(600), ms(1300)] {
-        set_store_access(world, 0, StoreAccess { answer_delay, ..StoreAccess::default() });
+        connect(world, winners, StoreAccess { answer_delay, ..StoreAccess::default() });
         world.run_for(POLL * 5)?;
     }
 
-    // Host 0 still gets the answers that are on their way, and then loses the store.
-    taken_by(world, 1, |world| {
+    // The winners still get the answers that are on their way, and then lose the store.
+    taken_by(world, &losers, |world| {
         world.run_for(ms(1300))?;
-        set_store_access(world, 0, away());
+        connect(world, winners, away());
         Ok(())
     })
 }
@@ -581,7 +588,7 @@ fn late_answers(world: &mut World) -> Check {
 fn unmounted(world: &mut World) -> Check {
     host_0_wins_split(world)?;
     set_store_access(world, 0, StoreAccess { is_unmounted: true, ..StoreAccess::default() });
-    taken_by(world, 1, |_| Ok(()))
+    taken_by(world, &[1], |_| Ok(()))
 }
 
 /// Three nodes cannot split evenly, so the witness makes no difference: two nodes have quorum

@@ -48,7 +48,7 @@ impl Machine {
     /// Opens a sealed configuration and stores its key. Returns the id of that key.
     fn store(&self, parsed: &Parsed, sealed: &[u8]) -> Result<Option<u8>, String> {
         let (key, content) = self.keys.open(sealed).ok_or("sealed with another key")?;
-        assert_eq!(content, CONTENT);
+        assert_eq!(crate::configuration::lineage::detach(&content).0, CONTENT);
         let id = key.identify(parsed);
         self.keys.prepare(&parsed.config, id, key)
     }
