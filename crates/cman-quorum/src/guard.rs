@@ -128,8 +128,9 @@ impl Guard {
         let lease_left = timing.lease.saturating_sub(timing.lease_age_max());
         // The guard counts from its last decision with quorum, which may be one interval before
         // the lease ends. And after the outage, the nodes need up to `base_token`, the configured
-        // failure timeout, to meet again.
-        let overhead = INTERVAL + timing.base_token;
+        // failure timeout, to meet again. A node whose ballot is outvoted after the members have
+        // answered it waits as long again before it joins the winner.
+        let overhead = INTERVAL + timing.base_token * 2;
         let outage = (lease_left + grace_period).saturating_sub(overhead);
 
         // The `tolerance` is the longest outage during which no lease expires. No guard notices
