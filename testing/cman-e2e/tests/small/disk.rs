@@ -162,6 +162,9 @@ fn a_change_of_votes_that_too_few_have_stored_is_an_alarm() -> Result<()> {
     cluster.node(3)?.tool_prints(&["leave", "remove"])?;
     cluster.node_mut(3)?.wait_exit(EXIT_TIME_MAX)?;
     cluster.wait_formed(&[1, 2], WAIT_MAX)?;
+    // The daemon deletes this file when it cannot update it (FR-18), which must not make room.
+    let state = cluster.node(2)?.state_dir();
+    fs::hard_link(state.join("fencing"), state.join("second-name"))?;
     disk.fill()?;
     cluster.node_mut(3)?.start()?;
     wait_for_epoch(&mut cluster)?;
