@@ -174,7 +174,7 @@ impl core::fmt::Display for Hindrance {
 
 /// One request in the list of locks. For each lock the list has the holder first, then the waiting
 /// requests in the order in which they would get it, and last those that are not candidates for it.
-/// After a split has healed, a lock can have several holders. The one that will remain is the first.
+/// After a split has healed, a lock can have several holders. The one that will remain is first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedLock {
     /// The node of the program.

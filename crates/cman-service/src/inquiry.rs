@@ -2,8 +2,8 @@
 //! the program that runs the services of a node.
 //!
 //! A command publishes its [`Question`] in the table of locks, under a name of its own. Each keeper
-//! publishes its [`Answer`] under the same name. Both vanish when their connection closes. A *trial*
-//! asks whether a change would work, before it is written into the configuration.
+//! publishes its [`Answer`] under the same name. Both vanish when their connection closes. A
+//! *trial* asks whether a change would work, before it is written into the configuration.
 
 use crate::{
     steps::Trial,

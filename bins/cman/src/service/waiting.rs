@@ -3,8 +3,8 @@
 //! A command only changes the configuration or moves a lock. The *keepers*, one program on each
 //! node, then start and stop the services. Each keeper requests the lock of each service that is
 //! meant for its node, and reports its state in that request. The *holder* of the lock runs the
-//! service, and a *candidate* is a node that is willing to. This module follows the reports until the
-//! [`Goal`] is reached, until it clearly cannot be reached, or until the command times out.
+//! service, and a *candidate* is a node that is willing to. This module follows the reports until
+//! the [`Goal`] is reached, until it clearly cannot be reached, or until the command times out.
 
 use super::{Services, listing::Snapshot};
 use crate::ui::deadline::{Deadline, timed_out};
