@@ -36,7 +36,8 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
         command.env("SOURCE_DATE_EPOCH", job.time);
         in_terminal(command.envs([("DH_QUIET", "1"), ("DEB_RULES_REQUIRES_ROOT", "no")]))
     };
-    run("dh_installchangelogs", &[])?;
+    // The helper would rename the changelog, to which the other documents link.
+    run("dh_installchangelogs", &["--exclude=CHANGELOG.md"])?;
     run("dh_lintian", &[])?;
     run("dh_compress", &["--exclude=.md"])?;
     // Other packages must not take cman for the provider of corosync's libraries.
