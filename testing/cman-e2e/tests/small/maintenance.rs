@@ -385,7 +385,7 @@ fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     // After the reboot, an alarm and `confirm-off` both explain the wait.
     fixture.power_off(1)?;
     fixture.start(1)?;
-    fixture.wait_for_alarm(1, "for n1 does not count for")?;
+    fixture.wait_for_alarm(1, "n1 does not count for")?;
     let output = fixture.run(1, "node confirm-off n2 --yes")?;
     expect_words(
         &output,
