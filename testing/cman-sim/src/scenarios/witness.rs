@@ -563,7 +563,9 @@ fn host_0_wins_split(world: &mut World) -> Check {
 fn late_answers(world: &mut World) -> Check {
     let (winners, losers) = ([0, 1], [2, 3]);
     let connect = |world: &mut World, half: [usize; 2], access| {
-        half.into_iter().for_each(|host| set_store_access(world, host, access));
+        for host in half {
+            set_store_access(world, host, access);
+        }
     };
     connect(world, losers, away());
     split(world, &winners);
