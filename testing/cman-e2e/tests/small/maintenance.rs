@@ -374,6 +374,7 @@ fn fence_and_confirm_off_say_that_they_wait_for_a_dead_member() -> Result<()> {
 /// during a maintenance (MT-06).
 #[test]
 fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
+    const DELAYED_VOTE: &str = "n1 does not count for";
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
     fixture.run(2, "maintenance begin --outage 10")?;
     wait_until_all_votes_count(&fixture)?;
@@ -385,12 +386,12 @@ fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     // After the reboot, an alarm and `confirm-off` both explain the wait.
     fixture.power_off(1)?;
     fixture.start(1)?;
-    fixture.wait_for_alarm(1, "n1 does not count for")?;
+    fixture.cluster.wait_until("the alarm", BOUND, |cluster| {
+        let status = cluster.node(1)?.status();
+        Ok(status.is_ok_and(|status| status.raw["alarms"].to_string().contains(DELAYED_VOTE)))
+    })?;
     let output = fixture.run(1, "node confirm-off n2 --yes")?;
-    expect_words(
-        &output,
-        &["Waiting: the vote of", "n1 does not count for", "This node has quorum"],
-    )?;
+    expect_words(&output, &["Waiting: the vote of", DELAYED_VOTE, "This node has quorum"])?;
 
     // A new maintenance on a sole member announces no outage by default (MT-07).
     fixture.run(1, "maintenance end --no-wait")?;
