@@ -53,7 +53,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
 
     let help = "save the file as UTF-8";
     if text.contains('\0') {
-        let message = "the file is binary, or in an encoding that it does not declare".to_owned();
+        let message = "the file is binary, or in UTF-16 without a byte order mark".to_owned();
         let help = format!("check that this is the right file; if it is, {help}");
         return Err(Box::new(Diagnostic::without_place(Code::NotText, message, &help)));
     }
@@ -62,7 +62,16 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
         let at = text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0);
         let span = at..at + char::REPLACEMENT_CHARACTER.len_utf8();
         let message = format!("this character is not valid {}", encoding.name());
-        let help = format!("{help}, with `<?xml version=\"1.0\"?>` as its first line");
+        let help = declared_label(bytes).map_or_else(
+            || help.to_owned(),
+            |label| {
+                format!(
+                    "cman cannot read the file as `{}`; {help}, with `<?xml version=\"1.0\"?>` as \
+                     its first line",
+                    crate::shown(&String::from_utf8_lossy(label))
+                )
+            },
+        );
         let source = Source::new(&text);
         return Err(Box::new(Diagnostic::at(&source, span, Code::NotText, message, help)));
     }
@@ -176,7 +185,13 @@ mod tests {
         assert_eq!(decoded(declaring("x-mac-ce").as_bytes()), declaring("x-mac-ce"));
         let bytes = [declaring("CP850").as_bytes(), b"<!-- f\x81r -->"].concat();
         let problem = decode(&bytes).unwrap_err();
-        assert!(problem.help.contains("save the file as UTF-8"), "{}", problem.help);
+        assert!(problem.help.contains("`CP850`; save the file as UTF-8"), "{}", problem.help);
+    }
+
+    /// The file may be a `corosync.conf`, which an XML declaration would break.
+    #[test]
+    fn a_file_without_a_declaration_is_not_told_to_get_one() {
+        assert_eq!(decode(b"# M\xfcller\ntotem {}").unwrap_err().help, "save the file as UTF-8");
     }
 
     #[test]

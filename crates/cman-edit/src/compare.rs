@@ -13,6 +13,9 @@ use cman_types::{
 use roxmltree::Node;
 use std::collections::BTreeMap;
 
+/// Files may have this attribute, but it is no setting.
+const WITHOUT_EFFECT: &str = "/cluster/@feature_level";
+
 /// A longer path is shortened by cutting out its middle. Otherwise one very long element name would
 /// be copied into every difference below that element.
 const PATH_BYTES_MAX: usize = 400;
@@ -47,6 +50,11 @@ pub fn for_each_difference(
     let old = old.document()?;
     let new = new.document()?;
     let mut path = String::new();
+    let mut found = |difference: Difference| {
+        if difference.path != WITHOUT_EFFECT {
+            found(difference);
+        }
+    };
 
     // A walk through the old file finds the changed and the removed settings.
     compare_children(old.root(), Some(new.root()), &mut path, &mut |path, old, new| {

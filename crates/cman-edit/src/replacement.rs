@@ -16,13 +16,9 @@ use crate::{
 use cman_config::{EditableFile, NodeConfig, Parsed, mark};
 use cman_types::NodeId;
 
-/// Attributes whose values make no difference. The tools maintain the first two, so the author of
-/// a file cannot know them. The last one has no effect.
-const IGNORED: [&str; 3] = [
-    "/cluster/@config_version",
-    "/cluster/clusternodes/@highest_nodeid",
-    "/cluster/@feature_level",
-];
+/// Attributes whose values make no difference. The tools maintain them, so the author of a file
+/// cannot know them.
+const IGNORED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
 
 /// The differences between the two files, without those that change no setting.
 pub fn changed_settings(

@@ -9,7 +9,7 @@ use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_config::Code;
+use cman_config::{Code, Config};
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_tool_support::Failure;
@@ -208,6 +208,32 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
     )))
 }
 
+/// A file for the classic tools has none of these settings, which commands of `cman` add to the
+/// cluster. `ccs_tool` cannot ask whether they are meant to be removed.
+fn refuse_omissions(before: &Config, after: &Config, file: &str) -> Result<(), Failure> {
+    let settings = |config: &Config| {
+        [
+            ("the services", !config.services.is_empty()),
+            ("the witness", config.witness.is_some()),
+            ("the alert command", config.alert.is_some()),
+            ("the tolerance", config.tolerance.is_some()),
+        ]
+    };
+    let pairs = settings(before).into_iter().zip(settings(after));
+    let omitted: Vec<_> =
+        pairs.filter_map(|((name, had), (_, has))| (had && !has).then_some(name)).collect();
+    if omitted.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("{file} would remove {}.", omitted.join(", ")),
+        format!(
+            "Copy what is missing from `cman config show`. To remove it, run `cman config apply \
+             {file}`."
+        ),
+    ))
+}
+
 #[derive(Serialize)]
 struct Updated {
     config_version: u64,
@@ -238,6 +264,10 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
     let present = old.map_or(NO_VERSION, version_of);
     if old != Some(new.bytes()) {
         check_version(&new, version, present)?;
+    }
+
+    if let Some(Ok(before)) = old.map(|old| cman_config::parse("", old)) {
+        refuse_omissions(&before.config, &parsed.config, new.name())?;
     }
 
     let mut submitted = cluster.submit(old, new.bytes())?;

@@ -305,6 +305,30 @@ fn commands_begin_with_the_configuration_in_force() {
 }
 
 #[test]
+fn an_update_does_not_remove_what_classic_files_cannot_have() {
+    let lab = Lab::new();
+    let classic = lab.config();
+    let update = |text: &str, version: u32| {
+        let text = text.replace("config_version=\"1\"", &format!("config_version=\"{version}\""));
+        fs::write(lab.path().join("new.conf"), text).unwrap();
+        lab.run(&["update", "new.conf"])
+    };
+    let web = "<service name='web' unit='web' fencing='off'/>";
+    let db = "<service name='db' unit='db' fencing='off'/>";
+    let further = format!("<alert command='true'/><services>{web}{db}</services></cluster>");
+    let complete = classic.replace("</cluster>", &further);
+    assert_eq!(update(&complete, 2).status, 0);
+
+    let before = lab.config();
+    let refused = update(&classic, 3);
+    assert_eq!((refused.status, lab.config()), (1, before));
+    assert!(refused.err.contains("remove the services, the alert command."), "{}", refused.err);
+
+    // A file that knows of services may remove one.
+    assert_eq!(update(&complete.replace(db, ""), 3).status, 0);
+}
+
+#[test]
 fn the_cluster_accepts_or_refuses_a_new_version() {
     let lab = Lab::new();
 

@@ -16,7 +16,7 @@ use cman_client::{
     Error,
     ipc::{EventMessage, StatusReply},
 };
-use cman_config::{Step, has_secrets, redact};
+use cman_config::{EditableFile, Step, has_secrets, redact};
 use cman_io::regular_file;
 use cman_overview::events;
 use cman_service::steps::Mask;
@@ -176,7 +176,11 @@ impl Parts {
     fn add_configuration(&mut self, common: &Common, path: &Path) -> Vec<u8> {
         match regular_file::read(path, CONFIG_MAX) {
             Ok(bytes) => {
-                self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes)));
+                let text = EditableFile::read("", &bytes).map_or_else(
+                    |_| String::from_utf8_lossy(&bytes).into_owned(),
+                    |file| file.text().to_owned(),
+                );
+                self.add("cluster.conf", redact(&text));
                 if cman_config::parse("", &bytes)
                     .is_ok_and(|parsed| parsed.config.witness.is_some())
                 {
