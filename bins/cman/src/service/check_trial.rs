@@ -138,6 +138,13 @@ impl Services<'_> {
         }
 
         let answers = inquiry::ask(self.common, &[holder], &Question::Check(trial))?;
+        if answers.is_empty() {
+            let node = snapshot.name(holder);
+            return Err(Failure::new(
+                format!("The new {kind} cannot be tried: cman-services on {node} did not answer."),
+                format!("Nothing was changed. Read `journalctl -u cman-services` on {node}."),
+            ));
+        }
         let Some(problem) = inquiry::obstacle(&answers, holder) else { return Ok(()) };
         Err(Failure::new(
             format!(

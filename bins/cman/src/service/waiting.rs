@@ -78,7 +78,8 @@ impl Services<'_> {
             }
 
             // A candidate may need a while to show up, so the lack of one is tolerated for a time.
-            if pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
+            let is_countermanded = pending.iter().all(|name| is_stopped(&snapshot, name));
+            if is_countermanded || pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
                 candidate_limit.get_or_insert_with(|| Deadline::after(Some(REQUEST_TIMEOUT)));
             } else {
                 candidate_limit = None;
@@ -86,6 +87,9 @@ impl Services<'_> {
             let lacks_candidates = candidate_limit.is_some_and(Deadline::has_passed);
             let sentences = pending.iter().map(|name| snapshot.row(name).sentence() + ".");
             let sentences = sentences.collect::<Vec<_>>().join(" ");
+            if lacks_candidates && is_countermanded {
+                return Err(Failure::new(sentences, "Another command has stopped or removed it."));
+            }
             if lacks_candidates || pending.iter().all(|name| has_failed(&snapshot, name, goal)) {
                 return Err(Failure::new(sentences, goal.advice()));
             }
@@ -136,6 +140,11 @@ impl Goal<'_> {
 pub(super) fn has_no_candidate(snapshot: &Snapshot, name: &str) -> bool {
     let status = snapshot.status(name);
     status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
+}
+
+/// Whether the configuration does not want the service to run, and all nodes have followed it.
+fn is_stopped(snapshot: &Snapshot, name: &str) -> bool {
+    snapshot.status(name).state == ServiceState::Stopped && Goal::Gone.is_reached(snapshot, name)
 }
 
 /// Whether the holder reports a problem that is worth telling the waiting operator about.

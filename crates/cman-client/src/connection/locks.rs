@@ -78,7 +78,7 @@ impl Connection {
     /// socket only.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if there is no such alarm.
+    /// [`NotFound`](cman_ipc::ErrorCode::NotFound) if there is no such alarm.
     pub fn clear_overlap(&mut self, name: &str) -> Result<(), Error> {
         self.execute(Request::ClearOverlap { name: name.to_owned() })
     }
@@ -88,7 +88,8 @@ impl Connection {
     /// only.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if the target neither waits for the lock nor holds it.
+    /// [`NotFound`](cman_ipc::ErrorCode::NotFound) if the target neither waits for the lock nor
+    /// holds it.
     pub fn move_lock(&mut self, name: &LockName, target: MoveTarget) -> Result<(), Error> {
         self.execute(Request::LockMove { name: name.clone(), target })
     }
