@@ -63,6 +63,6 @@ pub const REQUEST_TIMEOUT: Duration = REQUEST_DELAY_MAX.saturating_mul(4);
 /// If an answer has not begun after this time, the node counts as having no keeper.
 pub const ANSWER_BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same limit for the question whether a node could run a changed service. It is longer,
-/// because a node that is missed on a busy machine would get steps that nobody has examined.
+/// The same limit for the question whether a node could run a changed service or check. It is
+/// longer, because a busy node that is missed would get steps that nobody has examined.
 pub const TRIAL_BEGIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -44,7 +44,7 @@ pub(super) fn ask(
     session.finish_sending()?;
 
     // A keeper must begin its answer within a short time, and gets more time to finish it.
-    let is_trial = matches!(question, Question::Steps(_));
+    let is_trial = matches!(question, Question::Steps(_) | Question::Check(_));
     let begin_timeout = if is_trial { TRIAL_BEGIN_TIMEOUT } else { ANSWER_BEGIN_TIMEOUT };
     let must_begin = Deadline::after(Some(begin_timeout));
     let must_finish = Deadline::after(Some(begin_timeout + ANSWER_TIME_MAX));

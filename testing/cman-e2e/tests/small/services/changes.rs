@@ -7,14 +7,15 @@
 //! link | grep broken`. The rules KP-nn are in `docs/spec/keeper.md`.
 
 use super::{ServiceCluster, V4, V6};
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, expect_words, refused},
     command::run,
     timeout::TIMEOUT,
 };
+use rustix::process::Signal;
 use serde_json::Value;
-use std::net::TcpListener;
+use std::{net::TcpListener, thread};
 
 /// A new health check or order of nodes needs no restart, but a new address does (KP-11 and KP-18).
 #[test]
@@ -68,6 +69,28 @@ fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
     ensure!(logs.matches("web: the check wrote: denied: ***").count() == 1, "{logs}");
     ensure!(![logs, added, fixture.done(1, "log")?].concat().contains("hush"));
     Ok(())
+}
+
+#[test]
+fn a_check_is_not_stored_untried_because_the_keeper_hangs() -> Result<()> {
+    let fixture = ServiceCluster::with_web(V4)?;
+    fixture.signal_keeper(1, Signal::STOP)?;
+    let refusal = fixture.cman(2, "service set web --check false", EXIT_ERROR)?;
+    expect_words(&refusal, &["n1 did not answer", "Nothing was changed"])
+}
+
+#[test]
+fn a_command_stops_waiting_for_a_service_that_another_one_has_stopped() -> Result<()> {
+    let fixture = ServiceCluster::new()?;
+    // The service is starting until its first check has ended.
+    let mut add = fixture.cluster.node(1)?.cman_command();
+    add.args(["service", "add", "web", "--address", V4]);
+    add.args(["--check", "sleep 100", "--check-timeout", "200s"]);
+    let adding = thread::spawn(move || refused(&mut add, EXIT_ERROR, &["has stopped or removed"]));
+
+    fixture.wait_for_list(2, "starting")?;
+    fixture.done(2, "service stop web")?;
+    adding.join().map_err(|_| anyhow!("the thread has panicked"))?.map(drop)
 }
 
 #[test]
