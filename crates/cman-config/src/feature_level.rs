@@ -29,8 +29,8 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u1
         "the configuration has feature level {level}, and this release of cman supports levels up \
          to {LEVEL_MAX}"
     );
-    let help = "install the later release of cman that has written the file; if you have written it, \
-                leave the attribute out";
+    let help = "install the later release of cman that has written the file; if you have written \
+                it, leave the attribute out";
     findings.report(Code::LevelUnknown, value::span_of(root, LEVEL_ATTRIBUTE), message, help);
     None
 }
