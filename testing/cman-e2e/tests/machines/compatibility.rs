@@ -33,7 +33,12 @@ struct Intended {
 
 /// The test also fails for an entry whose difference does not appear. So the list has to be emptied
 /// after each release.
-const INTENDED: &[Intended] = &[];
+const INTENDED: &[Intended] = &[Intended {
+    reason: "the wire version has risen",
+    // Every state begins with this.
+    states: &[""],
+    facts: &[".protocol_version"],
+}];
 
 /// The commands that run in every state, each with the format of its output, which decides what
 /// facts are taken from it. They change nothing.
@@ -136,7 +141,9 @@ impl Recording {
 fn record(package: &str) -> Result<Facts> {
     let machines = installed_from(package, 3)?;
     machines.configure(&Conf::new(3).token(TOKEN_MS))?;
-    machines.run_on(&machines.all(), "systemctl start cman")?;
+    // Without the attribute, a release with feature levels would make a change to raise the level.
+    let add_level = "sed -i 's/<cluster /&feature_level=\"5\" /' /etc/cluster/cluster.conf";
+    machines.run_on(&machines.all(), &format!("{add_level}; systemctl start cman"))?;
     wait_for_members(&machines, 3)?;
     let mut cluster = Recording { machines, facts: Facts::new() };
 
@@ -212,7 +219,7 @@ fn the_stable_output_is_that_of_the_last_release() -> Result<()> {
     let violations = violations(&old, &new, INTENDED);
     ensure!(
         violations.is_empty(),
-        "{}\nCorrect each difference, or list it in INTENDED and in docs/manual/releases.md.",
+        "{}\nCorrect each difference, or list it in INTENDED and in CHANGELOG.md.",
         violations.join("\n")
     );
     Ok(())
