@@ -37,6 +37,9 @@ pub enum EditError {
     /// The node that is to be removed is the only one on which this service may run.
     #[error("the service {0} would have no node left; first run `cman service set {0} --nodes`")]
     LastNodeOfService(String),
+    /// The new steps of this service were derived from steps that it no longer has.
+    #[error("another command has changed the steps of {0} in the meantime; repeat this one")]
+    StepsOutdated(String),
     /// All node ids are in use.
     #[error("there is no free node id from {0} on; choose a smaller one")]
     NoFreeId(u32),

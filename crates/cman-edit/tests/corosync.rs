@@ -263,7 +263,7 @@ fn a_quorum_device_is_converted_without_its_heuristics() {
     let quorum = "quorum {
         provider: corosync_votequorum
         two_node: 1
-        expected_votes: 2
+        expected_votes: 3
         device {
             model: net
             votes: 1
@@ -282,13 +282,19 @@ fn a_quorum_device_is_converted_without_its_heuristics() {
     assert!(converted.text.contains(quorumd), "{}", converted.text);
 
     let (Parsed { config, disk_votes, .. }, settings) = convert(&pair("secauth: on", quorum));
-    // The device replaces `two_node`, and cman counts its vote among the expected votes.
+    // The device replaces `two_node`, and its vote is one of the three that the file expects.
     assert_eq!((config.two_node, config.expected_votes, disk_votes), (false, 3, 1));
     assert_eq!(settings, ["quorum.device.heuristics", "quorum.two_node"]);
 
     let back = to_corosync(&file(&converted.text)).unwrap();
     assert_eq!(back.not_converted, []);
     assert!(back.text.contains("algorithm: ffsplit\n"), "{}", back.text);
+
+    // A higher number is the same in both formats too.
+    let higher = pair("", &quorum.replace("expected_votes: 3", "expected_votes: 5"));
+    let converted = from_corosync(&file(&higher)).unwrap();
+    assert!(converted.text.contains("expected_votes=\"5\""), "{}", converted.text);
+    assert!(to_corosync(&file(&converted.text)).unwrap().text.contains("expected_votes: 5"));
 
     // With the algorithm `ffsplit`, the device has one vote by default.
     let without_votes = quorum.replace("votes: 1", "");

@@ -26,7 +26,7 @@ use cman_config::{
     combinations::FenceKind,
     service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
-use cman_edit::{EditableFile, Edited, NewService};
+use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_reports::HolderState;
 use cman_service::{Work, inquiry::Question};
 use cman_tool_support::Failure;
@@ -150,7 +150,14 @@ impl Services<'_> {
 
         refuse_unused(&given, Some(old), &unset)?;
         refuse_taken(&given, &config)?;
-        let edit = |file: &EditableFile| cman_edit::change_service(file, &given, &unset);
+        let edit = |file: &EditableFile| {
+            // The edit is repeated on top of any change that overtakes it. The merged steps would
+            // undo what that has done to the steps.
+            if !given.steps.is_empty() || unset.contains(&"unit") {
+                refuse_other_steps(file, old, given.steps)?;
+            }
+            cman_edit::change_service(file, &given, &unset)
+        };
         let Some(mut daemon) = self.daemon()? else { return self.change(edit) };
 
         let next = preview(&file, &edit(&file)?)?;
@@ -261,6 +268,20 @@ impl Services<'_> {
         self.tell(description.overview(name));
         Ok(description.add_to(answer))
     }
+}
+
+/// Fails if `file` gives the service neither its `old` steps nor the `wanted` ones.
+fn refuse_other_steps(
+    file: &EditableFile,
+    old: &ServiceConfig,
+    wanted: &[Step],
+) -> Result<(), EditError> {
+    let services = cman_config::parse(file.name(), file.bytes())?.config.services;
+    let present = services.iter().find(|service| service.name == old.name);
+    if present.is_some_and(|present| present.steps != old.steps && present.steps != wanted) {
+        return Err(EditError::StepsOutdated(old.name.to_string()));
+    }
+    Ok(())
 }
 
 /// Warns if the service's addresses could end up on both nodes of a `two_node` cluster. There each
@@ -384,4 +405,30 @@ fn refuse_unused(
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_unit(unit: &str) -> (EditableFile, ServiceConfig) {
+        let text = format!(
+            "<cluster name='a' config_version='1'><clusternodes><clusternode name='n1' nodeid='1'/>\
+             </clusternodes><services><service name='web' unit='{unit}' fencing='off'/></services>\
+             </cluster>"
+        );
+        let mut services = cman_config::parse("", text.as_bytes()).unwrap().config.services;
+        (EditableFile::read("", text.as_bytes()).unwrap(), services.remove(0))
+    }
+
+    #[test]
+    fn new_steps_do_not_replace_those_of_a_change_that_came_first() {
+        let (unchanged, old) = with_unit("old");
+        let (same_change, wanted) = with_unit("new");
+        let (other_change, _) = with_unit("other");
+
+        let is_allowed = |file| refuse_other_steps(file, &old, &wanted.steps).is_ok();
+        assert!(is_allowed(&unchanged) && is_allowed(&same_change));
+        assert!(!is_allowed(&other_change));
+    }
 }

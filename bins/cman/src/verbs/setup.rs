@@ -231,7 +231,7 @@ impl Stop {
 
 #[derive(Args, Debug)]
 pub(super) struct Backup {
-    /// The file to write
+    /// The file to write; `-` is standard output
     file: PathBuf,
     /// The cluster key file
     #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]

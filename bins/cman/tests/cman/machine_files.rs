@@ -24,6 +24,22 @@ fn a_backup_is_secret_and_replaces_only_a_backup() {
     );
 }
 
+#[test]
+fn a_backup_to_standard_output_leaves_no_file() {
+    let machine = with_backup();
+    let piped = machine.cman_command("backup - --keyfile key").output().unwrap();
+    assert!(piped.status.success() && !file(&machine, "-").exists());
+
+    // Only a backup may be replaced, so this shows that the output was a whole one.
+    fs::write(file(&machine, "piped"), piped.stdout).unwrap();
+    assert!(machine.cman("backup piped --keyfile key").out.contains("piped has version 1"));
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let unread = machine.cman_command("backup - --keyfile key").stdout(writer).output().unwrap();
+    assert!(!unread.status.success());
+}
+
 /// No node is called `other`, so no daemon would start even if a refusal were missing.
 #[test]
 fn a_restore_needs_a_whole_backup_and_a_machine_without_a_cluster() {

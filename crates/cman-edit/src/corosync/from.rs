@@ -174,7 +174,8 @@ fn cman_element(
     let first_interface = from_nodes::interface(totem, 0);
     let interface = |key| first_interface.and_then(|interface| interface.value(key));
 
-    let expected = if is_two_node { Some("1".to_owned()) } else { expected_votes(source, device) };
+    // In both formats, the expected votes include those of the quorum device.
+    let expected = if is_two_node { Some("1") } else { quorum.value("expected_votes") };
     let mut cman = Element::new("cman")
         .with_some("two_node", is_two_node.then_some(1))
         .with_some("expected_votes", expected);
@@ -293,21 +294,6 @@ fn is_two_node(source: &Source, has_device: bool, not_converted: &mut Vec<NotCon
     };
     not_converted.push(NotConverted::new("quorum.two_node", reason));
     false
-}
-
-/// The value of `expected_votes`, if the file sets it. Unlike corosync, cman includes the votes of
-/// the quorum device in it.
-fn expected_votes(source: &Source, device: Option<&Element>) -> Option<String> {
-    let given = source.quorum.value("expected_votes")?;
-    let Some(device) = device else { return Some(given.to_owned()) };
-    let Ok(expected) = given.parse::<u64>() else { return Some(given.to_owned()) };
-
-    // A device without `votes` uses the algorithm `lms`, and has one vote less than there are
-    // nodes.
-    let nodes = u64::try_from(source.nodes.len()).unwrap_or(0);
-    let votes = device.value("votes").and_then(|votes| votes.parse().ok());
-    let votes = votes.unwrap_or_else(|| nodes.saturating_sub(1));
-    Some(expected.saturating_add(votes).to_string())
 }
 
 /// The token timeout for `cluster.conf`, or `None` if the file leaves it at the default.

@@ -196,17 +196,15 @@ fn node_list(config: &Config, networks: &[usize]) -> Element {
 }
 
 /// Builds the section `quorum`, leaving out the settings that equal corosync's defaults.
-/// `device_votes` are the votes of `<quorumd>`, which cman includes in the expected votes and
-/// corosync does not.
+/// `device_votes` are the votes of `<quorumd>`, which are among the expected votes.
 fn quorum(config: &Config, device_votes: u32, device: Option<Element>) -> Element {
     let mut quorum = Element::new("quorum").with("provider", "corosync_votequorum");
 
     let node_votes = config.nodes.iter().map(|node| node.votes).fold(0, u32::saturating_add);
-    let expected_votes = config.expected_votes.saturating_sub(device_votes);
     if config.two_node {
         quorum = quorum.with("two_node", 1);
-    } else if expected_votes != node_votes {
-        quorum = quorum.with("expected_votes", expected_votes);
+    } else if config.expected_votes != node_votes.saturating_add(device_votes) {
+        quorum = quorum.with("expected_votes", config.expected_votes);
     }
     // By default, `wait_for_all` is on exactly if `two_node` is on.
     if config.wait_for_all != config.two_node {

@@ -21,7 +21,7 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{
     fs::File,
-    io::{self, IsTerminal, Read},
+    io::{self, IsTerminal, Read, Write},
     path::Path,
 };
 
@@ -36,14 +36,23 @@ struct Content<'a> {
     config_version: u64,
 }
 
-/// Writes a backup to `path`. An existing file is replaced only if it is a backup too.
+const ADVICE: &str = "The backup contains the cluster key and may contain passwords. Keep it in a \
+                      safe place, on another machine.";
+
+/// Writes a backup to `path`, or to standard output. An existing file is replaced only if it is a
+/// backup too.
 pub(crate) fn run(
     cluster: &Cluster,
     keyfile: Option<&Path>,
     path: &Path,
 ) -> Result<Answer, Failure> {
     let shown = path.display();
-    if path.symlink_metadata().is_ok() && read(path).is_err() {
+    let is_piped = is_standard(path) || path == Path::new("/dev/stdout");
+    if is_piped && io::stdout().is_terminal() {
+        let advice = "Name a file, or pipe the backup on, as in `cman backup - | gpg -c >FILE`.";
+        return Err(Failure::new("Standard output is a terminal.", advice));
+    }
+    if !is_piped && path.symlink_metadata().is_ok() && read(path).is_err() {
         return Err(Failure::new(
             format!("{shown} already exists and is not a backup."),
             "Choose another file name.",
@@ -53,13 +62,17 @@ pub(crate) fn run(
     let files = invite::read_files(cluster, keyfile)?;
     let config = cman_config::parse(CONFIG, &files.config)?.config;
     let entries = [(CONFIG, files.config.to_vec()), (KEY, files.key.to_vec())];
-    archive::pack(DIRECTORY, clock::wall().as_secs(), &entries)
-        .and_then(|packed| replace_file::write(path, &packed, MODE))
-        .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
-
-    let advice = "The backup contains the cluster key and may contain passwords. Keep it in a \
-                  safe place, on another machine.";
-    Ok(answer(&format!("{shown} has"), &config, advice))
+    let cannot_write = |error| Failure::new(format!("Cannot write {shown}: {error}."), "");
+    let packed =
+        archive::pack(DIRECTORY, clock::wall().as_secs(), &entries).map_err(cannot_write)?;
+    if is_piped {
+        // An answer would ignore a closed pipe, and so report a backup that nobody has received.
+        let mut output = io::stdout().lock();
+        output.write_all(&packed).and_then(|()| output.flush()).map_err(cannot_write)?;
+        return Ok(Answer { messages: vec![ADVICE.to_owned()], ..Answer::text("") });
+    }
+    replace_file::write(path, &packed, MODE).map_err(cannot_write)?;
+    Ok(answer(&format!("{shown} has"), &config, ADVICE))
 }
 
 /// The result of `backup` or `restore`. Its text is `beginning`, followed by "version N of the
