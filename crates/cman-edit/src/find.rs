@@ -43,14 +43,23 @@ pub fn place_of<'a>(
     document: &'a Document<'a>,
     problem: &Diagnostic,
 ) -> Option<(&'a str, &'a str)> {
-    // A diagnostic counts lines and characters from 1, while attributes have byte ranges.
-    let mut lines = document.input_text().split_inclusive('\n');
-    let line_start: usize = lines.by_ref().take(problem.line.checked_sub(1)?).map(str::len).sum();
-    let (offset_in_line, _) = lines.next()?.char_indices().nth(problem.column.checked_sub(1)?)?;
-    let offset = line_start + offset_in_line;
-
+    let offset = offset_of(document, problem)?;
     document.descendants().find_map(|element| {
         let found = element.attributes().find(|attribute| attribute.range().contains(&offset))?;
         Some((element.tag_name().name(), found.name()))
     })
+}
+
+/// Whether a diagnostic points at this element, or at anything inside it.
+#[must_use]
+pub fn is_in(element: Node<'_, '_>, problem: &Diagnostic) -> bool {
+    offset_of(element.document(), problem).is_some_and(|at| element.range().contains(&at))
+}
+
+fn offset_of(document: &Document<'_>, problem: &Diagnostic) -> Option<usize> {
+    // A diagnostic counts lines and characters from 1, while a document has byte ranges.
+    let mut lines = document.input_text().split_inclusive('\n');
+    let line_start: usize = lines.by_ref().take(problem.line.checked_sub(1)?).map(str::len).sum();
+    let (offset_in_line, _) = lines.next()?.char_indices().nth(problem.column.checked_sub(1)?)?;
+    Some(line_start + offset_in_line)
 }

@@ -134,6 +134,8 @@ pub(crate) struct Selection {
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) output: Option<PathBuf>,
+    /// Whether to add the flight recorder, whose secrets cannot be removed.
+    pub(crate) recorder: bool,
     /// The configuration file, if no running daemon reports its path.
     pub(crate) config: PathBuf,
 }

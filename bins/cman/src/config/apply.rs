@@ -6,7 +6,7 @@
 
 use super::{
     change, check, compare, explain_distance::warning_of_change, options::Files, pause_risk,
-    shell_commands,
+    shell_commands, unknown_names,
 };
 use crate::{
     submit::{self, Cluster},
@@ -52,6 +52,7 @@ pub(crate) fn run(
             cman_edit::spread_new_services(&present, cman_edit::succeed(&present, &new)?)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
+        unknown_names::refuse_in_services(Some(present.bytes()), &successor.bytes, &after)?;
 
         let mut answer = if differences.is_empty() {
             change::unchanged_in(cluster)
@@ -190,10 +191,11 @@ fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Resul
     // With an empty configuration to carry values over from, all of them are generated anew.
     let no_cluster = EditableFile::read("", b"<cluster/>")?;
     let (new, _) = fill_in_generated(&no_cluster, new)?;
-    let config = cman_config::parse(new.name(), new.bytes())?.config;
-    shell_commands::refuse_new_mistakes(None, &config)?;
+    let parsed = cman_config::parse(new.name(), new.bytes())?;
+    shell_commands::refuse_new_mistakes(None, &parsed.config)?;
+    unknown_names::refuse_in_services(None, new.bytes(), &parsed)?;
 
-    let version = config.config_version;
+    let version = parsed.config.config_version;
     let file = cluster.file().display().to_string();
     let messages = if is_dry_run {
         vec![format!("{file} does not exist, and would be written.")]

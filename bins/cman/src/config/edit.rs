@@ -5,11 +5,13 @@
 //! been raised, because the cluster accepts only newer versions.
 
 use crate::{
-    config::{apply::confirm_removals, change, check, files, options::Files, shell_commands},
+    config::{
+        apply::confirm_removals, change, files, options::Files, shell_commands, unknown_names,
+    },
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_config::{Code, Config};
+use cman_config::Config;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_tool_support::Failure;
@@ -53,7 +55,7 @@ pub(crate) fn edit(
 
     let result = run_editor(&draft).and_then(|()| {
         let edited = read_draft(&draft, &initial_text, &old)?;
-        confirm_unknown_names(old.bytes(), &edited.bytes, &confirm)?;
+        unknown_names::confirm(old.bytes(), &edited.bytes, &confirm)?;
         try_out(old.bytes(), &edited.bytes)?;
         // A person has to confirm the removal of a node or a service. A script usually need not,
         // because they need not pass `--yes`. A script edits the present
@@ -155,23 +157,6 @@ fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {
     !submit::new_problems(&before.warnings, &after.warnings).is_empty()
 }
 
-/// Asks before an unknown element or attribute is added. The parser only warns of it, but it may be
-/// a typo that silently removes a setting.
-fn confirm_unknown_names(
-    old: &[u8],
-    new: &[u8],
-    confirm: impl Fn(&str) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
-        return Ok(());
-    };
-    let warnings = submit::new_problems(&before.warnings, &after.warnings).into_iter();
-    let unknown = warnings
-        .filter(|warning| matches!(warning.code, Code::UnknownAttribute | Code::UnknownElement));
-    let lines: Vec<_> = unknown.map(check::problem_text).collect();
-    if lines.is_empty() { Ok(()) } else { confirm(&lines.join("\n")) }
-}
-
 fn version_of(bytes: &[u8]) -> u64 {
     cman_config::parse("", bytes).map_or(NO_VERSION, |parsed| parsed.config.config_version)
 }
@@ -261,6 +246,7 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
 
     shell_commands::refuse_new_mistakes(old.as_ref(), &parsed.config)?;
     let old = old.as_ref().map(EditableFile::bytes);
+    unknown_names::refuse_in_services(old, new.bytes(), &cman_config::parse("", new.bytes())?)?;
     let present = old.map_or(NO_VERSION, version_of);
     if old != Some(new.bytes()) {
         check_version(&new, version, present)?;

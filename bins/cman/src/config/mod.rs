@@ -9,6 +9,7 @@
 //! | [`node_addresses`] | the addresses of nodes, which let them boot without a name server |
 //! | [`wrong_options`] | reports an invalid change in terms of its command line |
 //! | [`shell_commands`] | mistakes in the alert command and in the checks of services |
+//! | [`unknown_names`] | mistyped elements and attributes |
 //! | [`shell_programs`] | the programs that such a command runs |
 //! | [`obeyed_files`] | files that root runs or trusts, and that another user can change |
 //! | [`edit`] | changes the configuration in an editor, or replaces it with a newer version |
@@ -51,5 +52,6 @@ mod shell_programs;
 pub(crate) mod show;
 mod survival;
 pub(crate) mod tolerance;
+mod unknown_names;
 pub(crate) mod watchdog_timeout;
 pub(crate) mod wrong_options;

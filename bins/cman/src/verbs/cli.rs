@@ -168,6 +168,9 @@ pub(super) enum Verb {
         /// The archive to create; by default in the current directory
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
+        /// Add the flight recorder, in which the messages of programs show their passwords
+        #[arg(long)]
+        recorder: bool,
     },
     /// Turn debug logging on or off
     #[command(after_help = "Examples:\n  cman debug membership\n  cman debug off")]

@@ -126,7 +126,9 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Key(KeyVerb::Create { keyfile }) => keygen::run(common, &keyfile),
         Verb::Key(KeyVerb::Rotate(args)) => key::rotate(common, &args),
-        Verb::Report { output } => report::run(common, &Report { output, config: global.file() }),
+        Verb::Report { output, recorder } => {
+            report::run(common, &Report { output, recorder, config: global.file() })
+        }
         Verb::Debug { parts } => {
             // Each part stands for some bits of the daemon's debug mask.
             debug::run(common, parts.iter().fold(0, |mask, part| mask | *part as u32))

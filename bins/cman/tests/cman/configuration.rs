@@ -9,6 +9,34 @@ use crate::{
 };
 
 #[test]
+fn a_mistyped_name_in_a_service_is_refused_unless_it_is_in_force_already() {
+    let machine = Machine::new();
+    let with = |further: &str| three_nodes().replace("</cluster>", &format!("{further}</cluster>"));
+    let service = |inside: &str| {
+        format!(
+            "<services><service name='db' fencing='off'><unit name='db'/>{inside}</service>\
+             </services>"
+        )
+    };
+    let mistyped = service("<mout device='/dev/sdb' directory='/srv/db'/>");
+    let apply = |text: &str| {
+        machine.write("wanted", &with(text));
+        machine.cman("config apply wanted --yes")
+    };
+
+    assert!(apply(&mistyped).failed(1).contains("mout"));
+    assert!(!file(&machine, "cluster.conf").exists());
+    // Unknown names elsewhere may belong to other programs.
+    assert_eq!(apply(&format!("<backup at='3'/>{}", service(""))).code, Some(0));
+    let before = machine.config();
+    assert!(apply(&mistyped).failed(1).contains("mout"));
+    assert_eq!(machine.config(), before);
+
+    machine.write("cluster.conf", &with(&mistyped));
+    assert_eq!(apply(&format!("<totem token='3000'/>{mistyped}")).code, Some(0));
+}
+
+#[test]
 fn applying_a_file_again_changes_nothing() {
     let machine = Machine::new();
     machine.write("wanted", &three_nodes());

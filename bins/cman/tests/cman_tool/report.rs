@@ -50,6 +50,14 @@ const CONFIGURATION: &str = r#"<cluster name="alpha" config_version="4">
 </cluster>
 "#;
 
+/// The messages of programs are readable in it, such as Pacemaker's with its passwords.
+#[test]
+fn the_flight_recorder_is_added_only_on_request() {
+    let machine = machine_with_configuration(CONFIGURATION);
+    assert_eq!(machine.run("report --output r.tar.gz --recorder").code, Some(0));
+    assert_eq!(unpack(&file(&machine, "r.tar.gz")).1["recorder.bin"], "\u{1}\u{2}\u{3}");
+}
+
 #[test]
 fn a_report_has_everything_and_no_secret() {
     let machine = machine_with_configuration(CONFIGURATION);
@@ -71,7 +79,6 @@ fn a_report_has_everything_and_no_secret() {
             "nodes.json",
             "nodes.txt",
             "present.txt",
-            "recorder.bin",
             "status.json",
             "status.txt",
             "system.txt",
@@ -81,7 +88,6 @@ fn a_report_has_everything_and_no_secret() {
 
     assert_eq!(files["cluster.conf"], CONFIGURATION.replace("hush", "***"));
     assert_eq!(files["log.txt"], "a line of the log\n");
-    assert_eq!(files["recorder.bin"], "\u{1}\u{2}\u{3}");
 
     // Past events and the current state are separate files.
     let count = events().len();

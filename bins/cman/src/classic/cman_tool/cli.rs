@@ -290,6 +290,9 @@ pub(super) struct Report {
     /// time
     #[arg(short, long, value_name = "FILE")]
     pub(super) output: Option<PathBuf>,
+    /// Add the flight recorder, in which the messages of programs show their passwords
+    #[arg(long)]
+    pub(super) recorder: bool,
     /// The configuration file, if no running daemon knows its path
     #[arg(long, value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
     #[arg(default_value = CONFIG_FILE)]

@@ -49,8 +49,8 @@ pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
         Verb::Notify(args) => notify::run(common, &args),
         // The overview is what `cman status` shows. The verb `status` is `cman node show`.
         Verb::Overview(_) | Verb::Top(cli::Top { once: true }) => status::run(common),
-        Verb::Report(cli::Report { output, config }) => {
-            report::run(common, &Report { output, config })
+        Verb::Report(cli::Report { output, recorder, config }) => {
+            report::run(common, &Report { output, recorder, config })
         }
         // The original tool called the process groups services.
         Verb::Services => groups::run(common),

@@ -44,7 +44,7 @@ pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let mut parts = Parts::default();
     let status = parts.add_daemon_state(common);
     let config = parts.add_configuration(common, &config_file(args, status.as_ref()));
-    if status.is_some() {
+    if status.is_some() && args.recorder {
         parts.add_recording(common, &config);
     }
 

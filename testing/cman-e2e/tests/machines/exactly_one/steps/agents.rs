@@ -124,7 +124,7 @@ fn a_refusal_changes_nothing_and_no_value_reaches_a_report() -> Result<()> {
         let shown = cluster.cman("service show app")?;
         expect_words(&shown, &["cman_secret=text program=app text=-\n"])?;
 
-        let report = "cman report --output report.tar.gz && tar -xf report.tar.gz && \
+        let report = "cman report --recorder --output report.tar.gz && tar -xf report.tar.gz && \
                       test -s cman-report-*/recorder.bin && ! grep -ra 'hush[0-9]' cman-report-*";
         cluster.machines.run_on(&cluster.machines.all(), report).map(drop)
     })
