@@ -50,18 +50,21 @@ pub(crate) fn run(
         // over the nodes.
         let successor =
             cman_edit::spread_new_services(&present, cman_edit::succeed(&present, &new)?)?;
+        let before = cman_config::parse("", present.bytes()).ok();
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
-        unknown_names::refuse_in_services(Some(present.bytes()), &successor.bytes, &after)?;
+        unknown_names::refuse_in_services(before.as_ref(), &after, &successor.bytes)?;
 
         let mut answer = if differences.is_empty() {
             change::unchanged_in(cluster)
         } else if is_dry_run {
-            let messages = dry_run_warnings(cluster, &present, &after);
+            let messages = dry_run_warnings(cluster, before.as_ref(), &after);
             Answer { messages, ..Answer::new("", DryRunJson { schema: Schema, changed: true }) }
         } else {
             try_out(present.bytes(), &successor.bytes)?;
-            confirm_removals(present.bytes(), &successor.bytes, &confirm)?;
+            if let Some(before) = &before {
+                confirm_removals(before, &after, &confirm)?;
+            }
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
 
@@ -89,12 +92,12 @@ fn carry_over(
 }
 
 /// The warnings that the change would print if it were made.
-fn dry_run_warnings(cluster: &Cluster, present: &EditableFile, after: &Parsed) -> Vec<String> {
-    let Ok(before) = cman_config::parse("", present.bytes()) else { return Vec::new() };
+fn dry_run_warnings(cluster: &Cluster, before: Option<&Parsed>, after: &Parsed) -> Vec<String> {
+    let Some(before) = before else { return Vec::new() };
     let warnings = submit::new_problems(&before.warnings, &after.warnings);
     let mut messages: Vec<_> = warnings.into_iter().map(check::problem_text).collect();
     messages.extend(warning_of_change(cluster, &before.config, &after.config));
-    messages.extend(pause_risk::warning_of_change(Some(&before), after));
+    messages.extend(pause_risk::warning_of_change(Some(before), after));
     messages
 }
 
@@ -118,14 +121,11 @@ fn fill_in_generated(
 /// Asks the operator to confirm a change that removes something important. An outdated copy of the
 /// configuration may lack a node or a service by accident.
 pub(super) fn confirm_removals(
-    old: &[u8],
-    new: &[u8],
+    before: &Parsed,
+    after: &Parsed,
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
-        return Ok(());
-    };
-    let removals = removals(&before, &after);
+    let removals = removals(before, after);
     if removals.is_empty() {
         return Ok(());
     }
@@ -193,7 +193,7 @@ fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Resul
     let (new, _) = fill_in_generated(&no_cluster, new)?;
     let parsed = cman_config::parse(new.name(), new.bytes())?;
     shell_commands::refuse_new_mistakes(None, &parsed.config)?;
-    unknown_names::refuse_in_services(None, new.bytes(), &parsed)?;
+    unknown_names::refuse_in_services(None, &parsed, new.bytes())?;
 
     let version = parsed.config.config_version;
     let file = cluster.file().display().to_string();

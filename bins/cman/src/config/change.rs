@@ -103,7 +103,7 @@ pub(crate) fn finish(
     }
     if let Ok(after) = &after {
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
-        unknown_names::refuse_in_services(Some(old.bytes()), &edited.bytes, after)?;
+        unknown_names::refuse_in_services(before.as_ref().ok(), after, &edited.bytes)?;
     }
     let new_problems = submit::new_problems(check::problems(&before), check::problems(&after));
     // A shorter timeout may not suffice for distant nodes. Their distance is measured before the

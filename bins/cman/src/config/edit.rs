@@ -11,7 +11,7 @@ use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_config::Config;
+use cman_config::{Config, Parsed};
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_tool_support::Failure;
@@ -55,14 +55,21 @@ pub(crate) fn edit(
 
     let result = run_editor(&draft).and_then(|()| {
         let edited = read_draft(&draft, &initial_text, &old)?;
-        unknown_names::confirm(old.bytes(), &edited.bytes, &confirm)?;
+        // An invalid file can be edited too, but cannot be compared.
+        let before = cman_config::parse("", old.bytes()).ok();
+        let after = cman_config::parse("", &edited.bytes).ok();
+        if let (Some(before), Some(after)) = (&before, &after) {
+            unknown_names::confirm(before, after, &confirm)?;
+        }
         try_out(old.bytes(), &edited.bytes)?;
         // A person has to confirm the removal of a node or a service. A script usually need not,
         // because they need not pass `--yes`. A script edits the present
         // text, so its removals are deliberate, unless a new warning suggests that the edit went
         // wrong.
-        if stdin().is_terminal() || has_new_warnings(old.bytes(), &edited.bytes) {
-            confirm_removals(old.bytes(), &edited.bytes, confirm)?;
+        if let (Some(before), Some(after)) = (&before, &after)
+            && (stdin().is_terminal() || has_new_warnings(before, after))
+        {
+            confirm_removals(before, after, confirm)?;
         }
         change::finish(cluster, files, &old, &edited)
     });
@@ -150,10 +157,7 @@ fn write_draft(cluster: &Cluster, text: &[u8]) -> Result<PathBuf, Failure> {
     Ok(draft)
 }
 
-fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {
-    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
-        return false;
-    };
+fn has_new_warnings(before: &Parsed, after: &Parsed) -> bool {
     !submit::new_problems(&before.warnings, &after.warnings).is_empty()
 }
 
@@ -204,9 +208,12 @@ fn refuse_omissions(before: &Config, after: &Config, file: &str) -> Result<(), F
             ("the tolerance", config.tolerance.is_some()),
         ]
     };
-    let pairs = settings(before).into_iter().zip(settings(after));
-    let omitted: Vec<_> =
-        pairs.filter_map(|((name, had), (_, has))| (had && !has).then_some(name)).collect();
+    let mut omitted = Vec::new();
+    for ((name, was_set), (_, is_set)) in settings(before).into_iter().zip(settings(after)) {
+        if was_set && !is_set {
+            omitted.push(name);
+        }
+    }
     if omitted.is_empty() {
         return Ok(());
     }
@@ -246,13 +253,15 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
 
     shell_commands::refuse_new_mistakes(old.as_ref(), &parsed.config)?;
     let old = old.as_ref().map(EditableFile::bytes);
-    unknown_names::refuse_in_services(old, new.bytes(), &cman_config::parse("", new.bytes())?)?;
-    let present = old.map_or(NO_VERSION, version_of);
+    let before = old.and_then(|old| cman_config::parse("", old).ok());
+    let after = cman_config::parse("", new.bytes())?;
+    unknown_names::refuse_in_services(before.as_ref(), &after, new.bytes())?;
+    let present = before.as_ref().map_or(NO_VERSION, |before| before.config.config_version);
     if old != Some(new.bytes()) {
         check_version(&new, version, present)?;
     }
 
-    if let Some(Ok(before)) = old.map(|old| cman_config::parse("", old)) {
+    if let Some(before) = &before {
         refuse_omissions(&before.config, &parsed.config, new.name())?;
     }
 

@@ -11,30 +11,27 @@ use cman_tool_support::Failure;
 
 /// Asks before an unknown name is added anywhere in the file.
 pub(super) fn confirm(
-    old: &[u8],
-    new: &[u8],
+    before: &Parsed,
+    after: &Parsed,
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
-        return Ok(());
-    };
-    let lines: Vec<_> = added(Some(&before), &after).map(problem_text).collect();
+    let lines: Vec<_> = added(Some(before), after).map(problem_text).collect();
     if lines.is_empty() { Ok(()) } else { confirm(&lines.join("\n")) }
 }
 
 /// Refuses to add an unknown name within `<services>`, which no other program reads. A service
-/// whose mount is mistyped would start on the local disk. `after` is what `new` means.
+/// whose mount is mistyped would start on the local disk. `after_bytes` is the file from which
+/// `after` was parsed.
 pub(super) fn refuse_in_services(
-    old: Option<&[u8]>,
-    new: &[u8],
+    before: Option<&Parsed>,
     after: &Parsed,
+    after_bytes: &[u8],
 ) -> Result<(), Failure> {
-    let before = old.and_then(|old| cman_config::parse("", old).ok());
-    let file = EditableFile::read("", new)?;
+    let file = EditableFile::read("", after_bytes)?;
     let document = file.document()?;
     let Some(services) = find::child(document.root_element(), "services") else { return Ok(()) };
 
-    let mistakes = added(before.as_ref(), after).filter(|problem| find::is_in(services, problem));
+    let mistakes = added(before, after).filter(|problem| find::is_in(services, problem));
     let lines: Vec<_> = mistakes.map(problem_text).collect();
     if lines.is_empty() {
         return Ok(());

@@ -78,8 +78,8 @@ impl Services<'_> {
             }
 
             // A candidate may need a while to show up, so the lack of one is tolerated for a time.
-            let is_countermanded = pending.iter().all(|name| is_stopped(&snapshot, name));
-            if is_countermanded || pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
+            let are_stopped = pending.iter().all(|name| is_stopped(&snapshot, name));
+            if are_stopped || pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
                 candidate_limit.get_or_insert_with(|| Deadline::after(Some(REQUEST_TIMEOUT)));
             } else {
                 candidate_limit = None;
@@ -87,7 +87,7 @@ impl Services<'_> {
             let lacks_candidates = candidate_limit.is_some_and(Deadline::has_passed);
             let sentences = pending.iter().map(|name| snapshot.row(name).sentence() + ".");
             let sentences = sentences.collect::<Vec<_>>().join(" ");
-            if lacks_candidates && is_countermanded {
+            if lacks_candidates && are_stopped {
                 return Err(Failure::new(sentences, "Another command has stopped or removed it."));
             }
             if lacks_candidates || pending.iter().all(|name| has_failed(&snapshot, name, goal)) {
