@@ -57,7 +57,10 @@ use cman_e2e::{
         from_environment,
     },
 };
-use std::{thread::sleep, time::Duration};
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 /// Boots machines on which the package is installed, but not configured.
 fn installed(count: usize) -> Result<Machines> {
@@ -125,14 +128,18 @@ fn wait_until_healthy(database: &Database) -> Result<()> {
     Ok(())
 }
 
-/// Takes the carrier of all machines away for this time, as a restart of their switch would.
+/// Takes the carrier of all machines away for at most this time, as a restart of their switch
+/// would.
 fn restart_switch(machines: &mut Machines, length: Duration) -> Result<()> {
+    // The repair runs a program for each machine, which on a busy host would make the outage longer
+    // than a test has announced.
+    let repair_at = Instant::now() + length - Duration::from_millis(1500);
     let all = machines.all();
     let lab = machines.lab_mut();
     for &machine in &all {
         lab.plug(machine, false)?;
     }
-    sleep(length);
+    sleep(repair_at.saturating_duration_since(Instant::now()));
     for &machine in &all {
         lab.plug(machine, true)?;
     }

@@ -41,6 +41,11 @@ const ADDRESS: &str = "10.77.0.200";
 /// How soon messages must be delivered again after the network has been repaired.
 const REPAIR_TIME: Duration = Duration::from_secs(5);
 
+/// How long before the end of an outage its repair begins. The repair runs several programs, which
+/// on a busy host would make the outage longer than was announced. The simulator tests the exact
+/// limit (INV-TOLERANCE).
+const REPAIR_LEAD: Duration = Duration::from_millis(1500);
+
 fn number_from_env(name: &str, default: u64) -> Result<u64> {
     Ok(std::env::var(name).map_or(Ok(default), |text| text.parse())?)
 }
@@ -136,8 +141,8 @@ impl WebCluster {
         }
     }
 
-    /// Causes an outage, and checks that no message is lost, and that membership, quorum and the
-    /// service are unaffected.
+    /// Causes an outage of at most `length`, and checks that no message is lost, and that
+    /// membership, quorum and the service are unaffected.
     fn expect_outage_tolerated(&mut self, outage: Outage, length: Duration) -> Result<()> {
         let nodes = self.fixture.nodes.clone();
         let watch = Watch::start(&self.fixture.cluster, &nodes)?;
@@ -145,9 +150,10 @@ impl WebCluster {
         let since = now_ns();
         let starts = self.count_service_starts()?;
 
+        let repair_at = Instant::now() + length - REPAIR_LEAD;
         self.break_network(outage)?;
         chat.send()?;
-        sleep(length);
+        sleep(repair_at.saturating_duration_since(Instant::now()));
         ensure!(self.has_address(1)? && !self.has_address(2)?, "the address has not stayed");
 
         self.repair_network(outage)?;
