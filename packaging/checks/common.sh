@@ -125,8 +125,9 @@ expect_own_instance() {
     # A server in a container reports an id that means another process here. And a service may
     # consist of other units, and only follow a server that runs on all nodes.
     if is_server_process "$1" && [ -n "$(server_processes)" ]; then
-        failover_would_not_help "process $1 has answered, but it is not in a unit of the service. \
-A failover would start another instance, perhaps with old data. See cman-checks(7)."
+        printf '%s\n' "process $1 has answered, but it is not in a unit of the service. \
+A failover would start another instance, perhaps with old data. See cman-checks(7)." >&2
+        exit 197
     fi
 }
 

@@ -125,7 +125,7 @@ impl Victim {
     fn promised_time(&self, state: &NodeFencing) -> Result<Duration, Failure> {
         state.guard_ms.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
             self.failure(
-                "had no cman-guard running with the current settings, as far as this node knows",
+                "had no cman-guard whose watchdog counts as fencing, as far as this node knows",
             )
         })
     }

@@ -12,9 +12,12 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, Lease, Socket,
-    ipc::{fencing::GuardState, paths::REPLACED_PROGRAM_PREFIX},
+    ipc::{
+        fencing::GuardState,
+        paths::{GUARDED_SERVICE_PREFIX, REPLACED_PROGRAM_PREFIX},
+    },
 };
-use cman_config::GuardConfig;
+use cman_config::{GuardConfig, WatchdogDoubt, WatchdogFacts};
 use cman_io::{clock, lock::Lock};
 use std::{path::Path, thread, time::Duration};
 
@@ -41,9 +44,9 @@ pub(crate) struct Shared {
     pub(crate) wanted: Option<GuardConfig>,
     /// Set while the watchdog is running, until the guard prepares to stop it.
     pub(crate) promise: Option<Promise>,
-    /// Whether the watchdog can be relied on, as far as `--test-reset` has shown. This is false
-    /// until the result of that test has been looked up.
-    pub(crate) is_trusted: bool,
+    /// What is known about the watchdog. `None` until that has been looked up, and if the watchdog
+    /// has failed its test.
+    pub(crate) facts: Option<WatchdogFacts>,
     /// Whether the promise is withdrawn because the guard is about to change its settings.
     pub(crate) is_suspended: bool,
     /// Whether the other nodes may know of a promise. It is set before a promise is sent, and
@@ -96,6 +99,24 @@ pub(crate) fn run(cli: &Cli, shared: &Lock<Shared>) -> ! {
     }
 }
 
+/// The reason for a doubt and its remedy, as a clause that follows "because".
+const fn explanation(doubt: WatchdogDoubt) -> &'static str {
+    match doubt {
+        WatchdogDoubt::VirtualMachine => {
+            "it is paused together with this virtual machine; fence through the hypervisor instead, \
+             as in cman-hypervisor(7)"
+        }
+        WatchdogDoubt::Software => {
+            "softdog hangs together with the kernel; load the driver of a hardware watchdog, or \
+             fence by power"
+        }
+        WatchdogDoubt::Untested => {
+            "it has not passed its test; run `cman fence watchdog --test` on that machine, which \
+             resets it"
+        }
+    }
+}
+
 /// Reports until a request fails.
 fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<(), Error> {
     // The guard learns of quorum from the daemon's *lease page* in shared memory. If it cannot open
@@ -106,6 +127,7 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
     let mut known_content = Vec::new();
     // The promise that was last sent over this connection.
     let mut announced = None;
+    let mut reported_doubt = None;
     loop {
         let content = daemon.configuration()?;
         if content != known_content
@@ -115,20 +137,10 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
             known_content = content;
         }
 
-        // A guard whose watchdog has failed its test still does its work, but promises nothing.
-        let mut state = shared.lock();
-        let possible_promise = state.promise.clone();
-        let promise =
-            if state.is_trusted && !state.is_suspended { possible_promise.clone() } else { None };
-        // The flag is set before the promise is sent, and under the same lock. Otherwise the main
-        // thread could stop the watchdog while the promise is on its way.
-        state.is_announced |= promise.is_some();
-        let is_announced = state.is_announced;
-        let resets = state.resets;
-        drop(state);
-
         // Search for the protected programs on behalf of the main thread, and tell the daemon which
         // of them are running.
+        let possible_promise = shared.lock().promise.clone();
+        let mut has_other_work = false;
         if let Some(Promise { config, driver, .. }) = possible_promise {
             let mut search = Stopper::new(cli.service);
             search.find(&config.programs);
@@ -136,10 +148,30 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
 
             let at_ns = clock::now().as_nanos();
             let mut programs = programs::running(&config.programs, &cli.markers_dir());
-            for name in &shared.lock().replaced {
+            has_other_work = programs.iter().any(|name| !name.starts_with(GUARDED_SERVICE_PREFIX));
+            let state = shared.lock();
+            for name in &state.replaced {
                 programs.push(format!("{REPLACED_PROGRAM_PREFIX}{name}"));
             }
+            let resets = state.resets;
+            drop(state);
             daemon.report_guard_state(GuardState { at_ns, driver, programs, resets })?;
+        }
+
+        // A guard whose watchdog does not count still does its work, but promises nothing (FR-21).
+        let mut state = shared.lock();
+        let armed = state.promise.as_ref().zip(state.facts);
+        let doubt = armed.and_then(|(promise, facts)| promise.config.doubt(facts, has_other_work));
+        let may_promise = armed.is_some() && doubt.is_none() && !state.is_suspended;
+        let promise = if may_promise { state.promise.clone() } else { None };
+        // The flag is set before the promise is sent, and under the same lock. Otherwise the main
+        // thread could stop the watchdog while the promise is on its way.
+        state.is_announced |= promise.is_some();
+        let is_announced = state.is_announced;
+        drop(state);
+
+        if reported_doubt.replace(doubt) != Some(doubt) {
+            daemon.report_guard_doubt(doubt.map(explanation))?;
         }
 
         if let Some(Promise { config, within, .. }) = &promise {

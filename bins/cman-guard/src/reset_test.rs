@@ -6,13 +6,17 @@
 //! reboot, the last line shows when the machine was reset, and `--test-result` judges that time.
 
 use crate::{Cli, Result, log, programs, reporter::Shared};
-use cman_config::GuardConfig;
+use cman_config::{GuardConfig, WatchdogFacts};
 use cman_io::{
     clock,
     lock::Lock,
+    signals, virtual_machine,
     watchdog::{
-        Watchdog,
-        reset_test::{FAILED_BEFORE, FILE, NO_RESET, Outcome, last_failure, state_dir},
+        SOFTWARE_DRIVER, Watchdog,
+        reset_test::{
+            self, FAILED_BEFORE, FILE, NO_RESET, Outcome, hardware_line, has_passed, last_failure,
+            state_dir,
+        },
     },
 };
 use cman_quorum::guard::Guard;
@@ -21,7 +25,7 @@ use std::{
     fs::{self, File},
     io::Write,
     path::PathBuf,
-    thread::{Thread, sleep},
+    thread::{self, Thread, sleep},
     time::{Duration, Instant},
 };
 
@@ -36,32 +40,49 @@ fn file() -> PathBuf {
     state_dir().join(FILE)
 }
 
-/// Keeps reading the result of the last test, and tells the thread that reports to the daemon
-/// whether the other nodes may rely on the watchdog (FR-21). This runs in a thread of its own,
-/// because the disk with the result may hang.
+/// Keeps reading the result of the last test, and tells the thread that reports to the daemon what
+/// is known about the watchdog (FR-21). This runs in a thread of its own, because the disk with the
+/// result may hang.
 pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
+    let mut is_in_virtual_machine = None;
     let mut logged = None;
     loop {
-        // An unreadable result changes nothing. Before the first reading, the guard is not trusted.
-        let Ok(failure) = last_failure(&state_dir()) else {
-            sleep(RESULT_INTERVAL);
+        let driver = shared.lock().promise.as_ref().map(|promise| promise.driver.clone());
+        let Some(driver) = driver else {
+            // The main thread wakes this one when it has opened a watchdog.
+            thread::park();
             continue;
         };
 
-        let is_trusted = failure.is_none();
-        if std::mem::replace(&mut shared.lock().is_trusted, is_trusted) != is_trusted {
-            reporter.unpark();
+        // An unreadable result changes nothing. Before the first reading, the guard is not trusted.
+        if let (Ok(text), Ok(boot_id)) = (reset_test::read(&state_dir()), clock::boot_id()) {
+            let failure = Outcome::parse(&text).failure();
+            let facts = failure.is_none().then(|| WatchdogFacts {
+                is_in_virtual_machine: *is_in_virtual_machine
+                    .get_or_insert_with(virtual_machine::is_detected),
+                is_software: driver == SOFTWARE_DRIVER,
+                has_passed_test: has_passed(&text, &boot_id, &hardware_line(&driver)),
+            });
+
+            let mut state = shared.lock();
+            if state.promise.as_ref().is_some_and(|promise| promise.driver == driver)
+                && std::mem::replace(&mut state.facts, facts) != facts
+            {
+                reporter.unpark();
+            }
+            drop(state);
+
+            if failure != logged
+                && let Some(failure) = &failure
+            {
+                log(&format!(
+                    "in its last test {failure}, so the other nodes do not rely on this guard; \
+                     repair the watchdog, and repeat `cman fence watchdog --test`"
+                ));
+            }
+            logged = failure;
         }
-        if failure != logged
-            && let Some(failure) = &failure
-        {
-            log(&format!(
-                "in its last test {failure}, so the other nodes do not rely on this guard; repair \
-                 the watchdog, and repeat `cman-guard --test-reset`"
-            ));
-        }
-        logged = failure;
-        sleep(RESULT_INTERVAL);
+        thread::park_timeout(RESULT_INTERVAL);
     }
 }
 
@@ -73,6 +94,9 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
     if cli.armed_file().exists() {
         return Err("the guard has the watchdog: run `systemctl stop cman-guard cman` first".into());
     }
+
+    // If a signal ended the test, its last line could pass for the time of a reset that never came.
+    signals::ignore_requests_to_end();
 
     // The boot id will show whether the machine has rebooted since. An earlier failure is carried
     // over, so that it stands until this test has passed.
@@ -98,9 +122,11 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
     let stop_time = Duration::ZERO;
     // The other nodes count on a reset within this time, so it must not come later.
     let latest = Guard::resets_within(stop_time, expected);
+    writeln!(file, "{}", hardware_line(watchdog.driver()))?;
     writeln!(file, "{}\n{}", earliest.as_millis(), latest.as_millis())?;
     message(&format!(
-        "{device} should reset this machine within {} s. Then run `cman-guard --test-result`.",
+        "{device} should reset this machine within {} s. After the boot, `cman check` warns unless \
+         the test has passed.",
         expected.as_secs()
     ));
 
@@ -118,7 +144,7 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
 /// Prints the result of the last test. Fails unless the watchdog was on time.
 pub(crate) fn report() -> Result<()> {
     let text = fs::read_to_string(file()).map_err(|error| {
-        format!("cannot read {}: {error}; run `cman-guard --test-reset` first", file().display())
+        format!("cannot read {}: {error}; run `cman fence watchdog --test` first", file().display())
     })?;
     Ok(print(verdict(&text, &clock::boot_id()?)?)?)
 }

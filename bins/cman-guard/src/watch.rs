@@ -54,6 +54,8 @@ struct Process<'a> {
     cli: &'a Cli,
     shared: Arc<Lock<Shared>>,
     reporter: Thread,
+    /// The thread that finds out whether the watchdog can be relied on.
+    examiner: Thread,
     /// Whether a signal has asked the guard to end.
     is_signalled: Arc<AtomicBool>,
 }
@@ -72,13 +74,15 @@ pub(crate) fn run(cli: &Cli, wanted: Option<GuardConfig>) -> Result<()> {
         let shared = Arc::clone(&shared);
         move || reporter::run(&cli, &shared)
     })?;
-    thread::Builder::new().spawn({
+    let examiner = thread::Builder::new().spawn({
         let shared = Arc::clone(&shared);
         let reporter = reporter.thread().clone();
         move || reset_test::follow_result(&shared, &reporter)
     })?;
 
-    let process = Process { cli, shared, reporter: reporter.thread().clone(), is_signalled };
+    let reporter = reporter.thread().clone();
+    let examiner = examiner.thread().clone();
+    let process = Process { cli, shared, reporter, examiner, is_signalled };
     while !process.is_signalled.load(Ordering::Relaxed) {
         match process.wanted() {
             Some(config) => Watch::arm(&process, config)?.run()?,
@@ -184,7 +188,10 @@ impl<'a> Watch<'a> {
             reconfigure_from: Instant::ZERO,
             last_logged: String::new(),
         };
+        // What is known about an earlier watchdog says nothing about this one.
+        process.shared.lock().facts = None;
         watch.promise();
+        process.examiner.unpark();
         Ok(watch)
     }
 

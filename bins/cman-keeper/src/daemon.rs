@@ -9,7 +9,7 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::{Event, paths::REMOVED_FILE, problems::ProblemCode},
+    ipc::{Event, paths::REMOVED_FILE},
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
@@ -119,19 +119,19 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let service = config.services.iter().find(|service| lock.service() == Some(&service.name));
     if let Some(service) = service
         && should_fail_back(&config, service, &Reports::of(&service.name, &locks), own)
-        && !has_overlap(&mut daemon)?
+        && !has_tied_service(&mut daemon)?
     {
         daemon.move_lock(lock, MoveTarget::Node(own))?;
     }
     Ok(())
 }
 
-/// Whether the cluster reports an *overlap*: some service has run on two nodes at once.
+/// Whether the only good data of some service may be on its present node, so that it must not be
+/// moved (OU-07, KP-49).
 ///
-/// The only intact data may then be in the memory of the running instance, so it must not be moved
-/// (OU-07). That rules out the failback of every service, because moving one service can also move
+/// That rules out the failback of every service, because moving one service can also move
 /// another one that requires its unit.
-fn has_overlap(daemon: &mut Connection) -> Result<bool, Error> {
+fn has_tied_service(daemon: &mut Connection) -> Result<bool, Error> {
     let problems = daemon.diagnosis()?.problems;
-    Ok(problems.iter().any(|problem| problem.code == ProblemCode::ServiceOverlap))
+    Ok(problems.iter().any(|problem| problem.code.ties_service_to_its_node()))
 }

@@ -86,7 +86,7 @@ fn distrust_watchdog(directory: &Path, run_dir: &Path, outbox: &Outbox) -> Resul
         .map_err(|error| format!("that cannot be stored in {}: {error}", state_dir.display()))?;
     withdrawal.map_err(|error| format!("the other nodes cannot be told yet: {error}"))?;
     log("the watchdog has not reset this machine, so it no longer counts as fencing; repair it, \
-         and run `cman-guard --test-reset`");
+         and run `cman fence watchdog --test`");
 
     // Nobody expects a reset any more, so a new guard or a test may open the watchdog.
     if has_died(directory) {

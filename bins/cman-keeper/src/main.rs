@@ -15,6 +15,8 @@
 //! | units | systemd, and changes of the mount table | `Units` |
 //! | table | changes of the daemon's table of locks | `Table`, `Requested`, `VersionAwaited` |
 //! | one for each answer to a command | the lines of the answer | |
+//! | renewal | a process that renews the generation of a disk | |
+//! | book | the local disk, on which it stores the generations | |
 //! | daemon events | changes of configuration, quorum and membership | `Configured`, `Merged` |
 //! | connection | a daemon that accepts a lock session | `Configured`, `Connected`, `Removed` |
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
@@ -48,6 +50,7 @@
 //! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`bulletin`] | a message to the other nodes that is kept up to date |
+//! | [`generations`] | whether a disk has the data that its service last wrote |
 //! | [`check`] | health checks |
 //! | [`unit_log`] | reads the journal of a failed unit |
 //! | [`guard`] | a guard that has died, and a watchdog that fails to reset the machine |
@@ -73,6 +76,7 @@ mod disk_probe;
 mod drbd;
 mod files;
 mod freeze;
+mod generations;
 mod guard;
 mod inbox;
 mod keeper;
@@ -131,6 +135,12 @@ enum Internal {
     /// Tests whether the file systems on the directories of the input are frozen
     #[command(hide = true)]
     AwaitThaw,
+    /// Fails unless the mounts that a unit needs have the latest data of its service
+    #[command(hide = true)]
+    CheckData { unit: String },
+    /// Renews the generation of a mount
+    #[command(hide = true)]
+    RenewGeneration { service: String, directory: String },
     /// Unmounts a directory without following a link
     #[command(hide = true)]
     Unmount { directory: PathBuf },
@@ -145,11 +155,20 @@ fn main() -> ExitCode {
         Some(Internal::FencePeer { resource }) => return drbd::fence_peer(&cli.run_dir, resource),
         Some(Internal::AwaitThaw) => freeze::serve_tests().map_err(Into::into),
         Some(Internal::Unmount { directory }) => steps::run_unmount_command(directory),
+        Some(Internal::CheckData { unit }) => generations::check_unit(&cli.run_dir, unit),
+        Some(Internal::RenewGeneration { service, directory }) => {
+            generations::renew(&cli.run_dir, service, directory)
+        }
         None => keeper::run(&cli),
     };
     let result = result.inspect_err(|error| log(&error.to_string()));
     background_log::flush();
-    if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    match (result, cli.command) {
+        (Ok(()), _) => ExitCode::SUCCESS,
+        // With any lower status, an `ExecCondition=` would only skip its unit.
+        (Err(_), Some(Internal::CheckData { .. })) => ExitCode::from(u8::MAX),
+        (Err(_), _) => ExitCode::FAILURE,
+    }
 }
 
 /// Logs a line without blocking, because a stuck log must not delay the stop of a service.

@@ -17,9 +17,12 @@ use cman_types::{
 };
 use std::{
     fs, io,
-    path::{Path, PathBuf},
+    os::unix::fs::symlink,
+    path::{self, Path, PathBuf},
 };
 
+/// `packaging/block-generator` has this name too.
+const RUN_DIR_LINK: &str = ".run";
 const ADDRESS: &str = "CMAN_ADDRESS";
 const ADDRESSES: &str = "CMAN_ADDRESSES";
 const UNIT: &str = "CMAN_UNIT";
@@ -90,6 +93,37 @@ pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> 
 pub(crate) fn running_units(run_dir: &Path, service: &str) -> Option<Vec<String>> {
     let text = fs::read_to_string(run_dir.join(SERVICES_DIR).join(service)).ok()?;
     Some(text.lines().filter_map(|line| line.strip_prefix(MEMBER)).map(str::to_owned).collect())
+}
+
+/// The units of each service that has a record.
+pub(crate) fn all_running_units(run_dir: &Path) -> Vec<(String, Vec<String>)> {
+    let entries = fs::read_dir(run_dir.join(SERVICES_DIR)).into_iter().flatten().flatten();
+    let services = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    services.filter_map(|name| Some((name.clone(), running_units(run_dir, &name)?))).collect()
+}
+
+/// Whether a service is running here, and is not being stopped.
+pub(crate) fn is_permitted(run_dir: &Path, service: &str) -> bool {
+    let units = running_units(run_dir, service);
+    units.is_some_and(|units| UnitSet { units, control_groups: Vec::new() }.has_permits())
+}
+
+/// The fencing token with which a service is running here.
+pub(crate) fn token(run_dir: &Path, service: &str) -> Option<u64> {
+    let text = fs::read_to_string(run_dir.join(SERVICES_DIR).join(service)).ok()?;
+    service_record::value(&text, TOKEN)?.parse().ok()
+}
+
+/// Lets the commands in the blocks of units find the run directory, wherever it is.
+pub(crate) fn link_run_dir(run_dir: &Path) -> io::Result<()> {
+    let link = Path::new(PERMITS_DIR).join(RUN_DIR_LINK);
+    let target = path::absolute(run_dir)?;
+    if link.read_link().is_ok_and(|present| present == target) {
+        return Ok(());
+    }
+    files::create_directory_of(&link)?;
+    remove_file(&link)?;
+    symlink(target, &link).map_err(files::at(&link))
 }
 
 impl Records {

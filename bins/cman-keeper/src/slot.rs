@@ -15,7 +15,7 @@ use crate::{
     inbox::Outbox,
     log,
     network::Network,
-    records::{Records, UnitSet},
+    records::{self, Records, UnitSet},
     shortage::Shortage,
     steps::Stores,
     stored_marks::StoredMarks,
@@ -478,6 +478,9 @@ impl Slot {
         }
 
         resources.records.write(self.service.work(), self.token, &unit_set)?;
+        if !unit_set.units.is_empty() {
+            records::link_run_dir(&resources.run_dir)?;
+        }
         // The lock is checked after the record is written. If the daemon is restarted after this
         // check, the new one is certain to find the record (KP-09).
         if self.held_at(resources).is_none() {

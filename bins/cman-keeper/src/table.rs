@@ -10,6 +10,7 @@ mod examinations;
 
 use crate::{
     PROGRAM, Result, daemon,
+    generations::Exchange,
     inbox::{Message, Outbox},
     units::Units,
 };
@@ -79,9 +80,11 @@ fn follow(
     let mut daemon = daemon::connect(run_dir)?;
     let own_node = daemon.status()?.node;
     let mut answers = Answers::new(run_dir, own_node, units, outbox);
+    let mut generations = Exchange::open(run_dir, own_node)?;
 
     loop {
         let requests = daemon.service_locks()?;
+        generations.follow(&requests, &mut daemon)?;
         let view = Some(TableView::of(&requests, own_node));
         if view != *last_view {
             last_view.clone_from(&view);

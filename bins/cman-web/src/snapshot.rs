@@ -122,7 +122,11 @@ struct MeasuredPath {
 }
 
 fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
-    let overview = Overview::read(&mut daemon)?;
+    let mut overview = Overview::read(&mut daemon)?;
+    // Any local user can open the page, and the log of a unit may contain secrets.
+    for failure in overview.forecast.services.iter_mut().flat_map(|service| &mut service.failures) {
+        failure.log.clear();
+    }
     let verdict = overview.verdict();
     let past = timeline::changes(&overview.events);
 

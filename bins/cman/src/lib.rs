@@ -18,7 +18,6 @@
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
 //! | input and output | [`ui`] | results, messages, questions and times |
 //! | | [`submit`] | reads the configuration of the running cluster, and submits a new one |
-//! | | [`virtual_machine`] | whether this machine is virtual |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
 //! `src/bin` has a target for each name.
@@ -37,7 +36,6 @@ mod service;
 mod submit;
 mod ui;
 mod verbs;
-mod virtual_machine;
 mod witness;
 
 // The fuzzer calls these parsers.

@@ -2,8 +2,9 @@
 //!
 //! The configuration *in force* is the one that the daemon uses. It can differ from the
 //! configuration file of this node, for example after a manual edit. To submit a change, a command
-//! writes the new configuration to that file, and asks the daemon to load it. The daemon proposes
-//! it to all members, which store it and switch to it together.
+//! hands the new configuration to the daemon, which proposes it to all members. They switch to it
+//! together, and each daemon then writes its own file. A command writes that file only if no daemon
+//! is running.
 //!
 //! A change is *overtaken* if another change takes effect first. The command can then repeat its
 //! change on top of the other one.
@@ -11,7 +12,6 @@
 //! A running cluster appends a *mark* to the files that it writes. The mark tells a machine that
 //! starts with such a file that the cluster already exists. Comparisons of files ignore it.
 
-use crate::config::{obeyed_files, pause_risk};
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
@@ -31,7 +31,6 @@ use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -44,8 +43,8 @@ const NAMES_TIMEOUT: Duration = Duration::from_secs(5);
 /// each round, so this many can be made at the same time.
 const ATTEMPTS_MAX: usize = 50;
 
-/// The lock file that makes programs on this node submit one change at a time. They would otherwise
-/// write the configuration file concurrently.
+/// The lock file that makes programs on this node submit one change at a time, so that they do not
+/// overtake each other.
 const SUBMIT_LOCK: &str = "submit.lock";
 /// How long another program on this node may take to submit a change.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,6 +53,9 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the file may lag behind a configuration that has just come into force.
 const FILE_TIMEOUT: Duration = Duration::from_millis(300);
 const FILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+const OUTDATED: &str =
+    "the configuration was changed in the meantime; try again with the current one";
 
 /// The warning for a change to the file of a member whose daemon is stopped. It follows a sentence
 /// about the daemon's next start, which is what "that point" refers to.
@@ -67,6 +69,7 @@ pub(crate) struct Cluster {
     run_dir: PathBuf,
     file: PathBuf,
     program: &'static str,
+    includes_absent: bool,
 }
 
 /// Why a configuration was not read or not submitted, with advice from the second line on.
@@ -149,7 +152,17 @@ impl Cluster {
     /// appears in the log of the daemon.
     #[must_use]
     pub(crate) const fn new(run_dir: PathBuf, file: PathBuf, program: &'static str) -> Self {
-        Self { run_dir, file, program }
+        Self { run_dir, file, program, includes_absent: false }
+    }
+
+    /// Sets whether a change may give systemd units to nodes that are absent.
+    #[must_use]
+    pub(crate) fn including_absent(self, includes_absent: bool) -> Self {
+        Self { includes_absent, ..self }
+    }
+
+    pub(crate) const fn includes_absent(&self) -> bool {
+        self.includes_absent
     }
 
     /// Reads the configuration in force. Falls back to the file if no daemon runs here, or if the
@@ -250,20 +263,16 @@ impl Cluster {
     /// Makes `new` the configuration of the cluster. `old` is the configuration on which the change
     /// is based, or `None` if there is none yet. Fails if `old` is out of date, or if the cluster
     /// refuses `new`.
-    ///
-    /// If the file of this node matches neither `old` nor `new`, a backup copy of it is kept.
     pub(crate) fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         // A configuration that was read without its secrets has placeholders instead of them.
         cman_edit::refuse_masks(old.unwrap_or_default(), new).map_err(SubmitError::new)?;
 
         let _lock = self.lock(SUBMIT_LOCK)?;
-        let mut submitted = self.submit_locked(old, new).map_err(|error| {
+        self.submit_locked(old, new).map_err(|error| {
             // Whatever the error says, a repetition may succeed if `old` is no longer in force.
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
-        })?;
-        submitted.messages.extend(obeyed_files::warnings_of_change(old, new));
-        Ok(submitted)
+        })
     }
 
     /// Acquires a lock file in the run directory. Waits while another program holds it, and fails
@@ -285,78 +294,77 @@ impl Cluster {
     }
 
     fn submit_locked(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
+        let Some(mut daemon) = self.connect_admin()? else { return self.write_file(old, new) };
+        let name = self.file.to_string_lossy();
+        let version_of = |bytes| {
+            let parsed = cman_config::parse(&name, bytes).map_err(SubmitError::new);
+            parsed.map(|parsed| parsed.config.config_version)
+        };
+        version_of(new)?;
+
+        let present = daemon.configuration()?;
+        if !is_same(Some(&present), old) {
+            return Err(SubmitError::new(OUTDATED));
+        }
+        let edited_file = read(&self.file).ok().filter(|file| !is_same_file(file, &present));
+
+        match daemon.propose_config(version_of(&present)?, new) {
+            Ok(()) => {}
+            Err(error @ Error::Refused(_)) => return Err(error.into()),
+            Err(error) => {
+                return Err(SubmitError::new(format!(
+                    "{}\nThe change has taken effect on all nodes or on none: see `cman config \
+                     show`.",
+                    with_advice(&error)
+                )));
+            }
+        }
+
+        let mut messages =
+            Vec::from_iter(edited_file.and_then(|edited| self.backup_notice(&edited)));
+        messages.extend(restart_needed(&mut daemon));
+        messages.extend(unresolved_altnames(old, new));
+        messages.extend(maintenance_changed(old, new));
+        messages.extend(encryption_ended(old, new));
+        messages.extend(secrets_at_voters(old, new));
+        Ok(Submitted { in_force: true, messages })
+    }
+
+    /// Says where the daemon has saved a file that had been `edited` by hand, if it has.
+    fn backup_notice(&self, edited: &[u8]) -> Option<String> {
+        let path = self.file.display();
+        let kept = format!("{path}.old");
+        (read(Path::new(&kept)).ok()? == edited).then(|| {
+            format!("The earlier {path} is kept as {kept}: see `cman config diff {kept}`.")
+        })
+    }
+
+    /// Changes the file of a node whose daemon is not running. Even an invalid configuration is
+    /// written, so that one can be repaired in several steps.
+    fn write_file(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         let file = self.file.display();
-        // Connecting and parsing can fail, so they come before the file is changed.
-        let mut daemon = self.connect_admin()?;
-        let parsed = cman_config::parse(&file.to_string(), new);
-        // Without a daemon, even an invalid configuration is written, and `version` is not used.
-        let version = match (&daemon, parsed) {
-            (Some(_), Err(problems)) => return Err(SubmitError::new(problems)),
-            (_, parsed) => parsed.map_or(0, |Parsed { config, .. }| config.config_version),
-        };
-
-        // Check that the change is based on the present configuration. The file stands in for that
-        // if no daemon runs here.
         let previous = if self.file.exists() { Some(read(&self.file)?) } else { None };
-        let present = match &mut daemon {
-            Some(daemon) => Some(daemon.configuration()?),
-            None => previous.clone(),
-        };
-        if !is_same(present.as_deref(), old) {
-            return Err(SubmitError::new(
-                "the configuration was changed in the meantime; try again with the current one",
-            ));
+        if !is_same(previous.as_deref(), old) {
+            return Err(SubmitError::new(OUTDATED));
+        }
+        let has_secrets = cman_config::has_secrets(new);
+        if let Err(error) =
+            replace_file::replace_config(&self.file, previous.as_deref(), new, has_secrets)
+        {
+            let is_overtaken = read(&self.file).ok() != previous;
+            return Err(SubmitError {
+                is_overtaken,
+                ..SubmitError::new(format!("cannot write {file}: {error}"))
+            });
         }
 
-        let replaced =
-            ReplacedFile::replace(&self.file, previous.clone(), old, new).map_err(|error| {
-                // The daemon may just have stored another change in the file.
-                let is_overtaken = read(&self.file).ok() != previous;
-                let error = SubmitError::new(format!("cannot write {file}: {error}"));
-                SubmitError { is_overtaken, ..error }
-            })?;
-        let Some(mut daemon) = daemon else {
-            let message =
-                format!("The daemon is not running here. It will read {file} when it starts.");
-            let mut messages = vec![message];
-            // The mark shows that this node already belongs to a running cluster.
-            if is_marked(new) {
-                messages.push(STOPPED_MEMBER.to_owned());
-            }
-            messages.extend(exposed_to_pause(old, new));
-            return Ok(Submitted { in_force: false, messages });
-        };
-
-        // This makes the daemon read the file, and propose it to the members.
-        match daemon.set_config_version(version) {
-            // Another change may have replaced the file before the daemon read it.
-            Ok(()) if has_other_content(&mut daemon, version, new) => Err(SubmitError::new(
-                "another change took effect first; try again with the current configuration",
-            )),
-            Ok(()) => {
-                let mut messages = Vec::from_iter(replaced.notice());
-                messages.extend(restart_needed(&mut daemon));
-                messages.extend(unresolved_altnames(old, new));
-                messages.extend(maintenance_changed(old, new));
-                messages.extend(encryption_ended(old, new));
-                messages.extend(secrets_at_voters(old, new));
-                messages.extend(exposed_to_pause(old, new));
-                Ok(Submitted { in_force: true, messages })
-            }
-            Err(error @ Error::Refused(_)) => {
-                let refusal = with_advice(&error);
-                Err(SubmitError::new(match replaced.restore(new) {
-                    Ok(()) => format!("{refusal}\n{file} was not changed."),
-                    Err(error) => format!("{refusal}\n{file} could not be restored: {error}"),
-                }))
-            }
-            // Without a clear refusal the change may have taken effect, so the new file stays.
-            Err(error) => Err(SubmitError::new(format!(
-                "{}\n{file} has version {version}; request it with `cman config apply {file}`.\n{}",
-                with_advice(&error),
-                replaced.notice().unwrap_or_default()
-            ))),
+        let mut messages =
+            vec![format!("The daemon is not running here. It will read {file} when it starts.")];
+        // The mark shows that this node already belongs to a running cluster.
+        if is_marked(new) {
+            messages.push(STOPPED_MEMBER.to_owned());
         }
+        Ok(Submitted { in_force: false, messages })
     }
 
     /// Stops the daemon of another node, without asking the programs there. Does nothing if the
@@ -427,6 +435,15 @@ impl Cluster {
             expected_votes: status.quorum.expected_votes,
             quorate: status.quorum.quorate,
         })
+    }
+
+    /// The members whose watchdog does not count as fencing at present.
+    #[must_use]
+    pub(crate) fn unguarded_members(&self) -> NodeSet {
+        let diagnosis = self.connect_to_read().and_then(|mut daemon| daemon.diagnosis());
+        let codes = [ProblemCode::WatchdogUnproven, ProblemCode::GuardMissing];
+        let alarms = diagnosis.into_iter().flat_map(|diagnosis| diagnosis.problems);
+        alarms.filter(|alarm| codes.contains(&alarm.code)).filter_map(|alarm| alarm.node).collect()
     }
 
     /// The facts from which the effect of losing a node is computed. Returns `None` if no daemon
@@ -514,73 +531,9 @@ fn warnings_about_secrets(bytes: &[u8]) -> BTreeSet<String> {
     warnings
 }
 
-/// Warns if this change exposes more data to corruption by a virtual machine that is paused, and
-/// later resumes its writes.
-fn exposed_to_pause(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
-    let parse = |bytes| cman_config::parse("", bytes).ok();
-    pause_risk::warning_of_change(old.and_then(parse).as_ref(), &parse(new)?)
-}
-
 /// Whether both files are the same, or both are missing.
 fn is_same(one: Option<&[u8]>, other: Option<&[u8]>) -> bool {
     one.zip(other).map_or(one == other, |(one, other)| is_same_file(one, other))
-}
-
-/// Whether the configuration in force has `version`, which is that of `new`, but is not `new`.
-fn has_other_content(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
-    daemon.configuration().is_ok_and(|in_force| {
-        let parsed = cman_config::parse("", &in_force);
-        in_force != new && parsed.is_ok_and(|parsed| parsed.config.config_version == version)
-    })
-}
-
-/// The file of this node, after a new configuration was written there.
-struct ReplacedFile<'a> {
-    path: &'a Path,
-    /// The previous content, or `None` if there was no file.
-    previous: Option<Vec<u8>>,
-    /// The backup copy. One is made if the previous content was neither the old configuration nor
-    /// the new one.
-    backup: Option<PathBuf>,
-}
-
-impl<'a> ReplacedFile<'a> {
-    /// Writes `new` to the file, which contains `previous`. `old` is the configuration on which the
-    /// change is based.
-    fn replace(
-        path: &'a Path,
-        previous: Option<Vec<u8>>,
-        old: Option<&[u8]>,
-        new: &[u8],
-    ) -> io::Result<Self> {
-        let is_new = previous.as_deref() == Some(new);
-        let is_known = previous.is_none() || is_new || is_same(previous.as_deref(), old);
-        let backup = if is_known { None } else { Some(replace_file::keep(path)?) };
-        if !is_new {
-            let has_secrets = cman_config::has_secrets(new);
-            replace_file::replace_config(path, previous.as_deref(), new, has_secrets)?;
-        }
-        Ok(Self { path, previous, backup })
-    }
-
-    /// Tells the operator where the backup copy is, if one was made.
-    fn notice(&self) -> Option<String> {
-        let path = self.path.display();
-        let kept = self.backup.as_ref()?.display();
-        Some(format!("The earlier {path} is kept as {kept}: see `cman config diff {kept}`."))
-    }
-
-    /// Undoes the replacement by `new`, and removes the backup copy.
-    fn restore(self, new: &[u8]) -> io::Result<()> {
-        match &self.previous {
-            Some(previous) if previous != new => {
-                replace_file::replace(self.path, Some(new), previous)?
-            }
-            Some(_) => {}
-            None => fs::remove_file(self.path)?,
-        }
-        self.backup.map_or(Ok(()), fs::remove_file)
-    }
 }
 
 /// Reads a configuration file. It reads at most one byte more than the allowed size, which is

@@ -250,6 +250,17 @@ impl Connection {
         self.execute_within(request, Some(self.reply_timeout.max(SWITCH_TIMEOUT)))
     }
 
+    /// Proposes `content` as the next `cluster.conf`, unless another version than `base_version` is
+    /// in force. Returns when all members have switched to it. Admin socket only.
+    ///
+    /// # Errors
+    /// Fails when the daemon or a member refuses.
+    pub fn propose_config(&mut self, base_version: u64, content: &[u8]) -> Result<(), Error> {
+        let content = content.to_vec().into();
+        let request = Request::Classic(ClassicRequest::ProposeConfig { base_version, content });
+        self.execute_within(request, Some(self.reply_timeout.max(SWITCH_TIMEOUT)))
+    }
+
     /// Enables debug messages in the daemon's log; `mask` has the bits of
     /// [`debug`](cman_ipc::classic::debug). Admin socket only.
     pub fn set_debug(&mut self, mask: u32) -> Result<(), Error> {

@@ -40,9 +40,38 @@ const HARMLESS: [&str; 11] = [
     "validate-all",
 ];
 
+/// The agents that control virtual machines. The names of their variants begin with these too.
+const HYPERVISOR_AGENTS: [&str; 22] = [
+    "fence_aliyun",
+    "fence_aws",
+    "fence_azure",
+    "fence_compute",
+    "fence_gce",
+    "fence_hyperv",
+    "fence_ibm_powervs",
+    "fence_ibm_vpc",
+    "fence_kubevirt",
+    "fence_ldom",
+    "fence_nutanix",
+    "fence_openstack",
+    "fence_ovirt",
+    "fence_pve",
+    "fence_rhevm",
+    "fence_vbox",
+    "fence_virsh",
+    "fence_virt",
+    "fence_vmware",
+    "fence_xenapi",
+    "fence_xvm",
+    "fence_zvm",
+];
+
 /// The attribute of a `fencedevice` that names a file with further options. Unlike the
 /// configuration, that file is only on the nodes to which the operator copies it.
 pub const OPTIONS_FILE: &str = "options_file";
+
+/// The option of a storage agent that lists its disks.
+pub const DISKS_OPTION: &str = "devices";
 
 /// Whether an agent, given by its name or its path, fences by SCSI reservations. The machine then
 /// keeps running, and may write to its disks only after it has been unfenced.
@@ -100,6 +129,14 @@ impl Fencing {
                 self.devices(node_fencing.node).filter(|device| device.has_storage_agent());
             by_agent.chain(node_fencing.unfence.iter().flatten())
         })
+    }
+
+    /// Whether the failure of this node can be left to its guard: it has such a method, or none at
+    /// all, in which case Pacemaker may rely on the guard. A node that only votes runs no work.
+    #[must_use]
+    pub fn relies_on_guard(&self, node: &NodeConfig) -> bool {
+        self.devices(node.id).any(|device| device.agent() == GUARD_AGENT)
+            || (self.methods(node.id).is_empty() && !node.votes_only)
     }
 
     /// The delay before the first device fences this node.
@@ -231,6 +268,20 @@ impl FenceDevice {
     #[must_use]
     pub fn has_storage_agent(&self) -> bool {
         is_storage_agent(self.agent())
+    }
+
+    /// Whether it asks a hypervisor, which may have saved the machine together with its memory.
+    #[must_use]
+    pub fn has_hypervisor_agent(&self) -> bool {
+        HYPERVISOR_AGENTS.iter().any(|agent| self.agent_name().starts_with(agent))
+    }
+
+    /// The disks of a storage agent, as far as the configuration lists them.
+    #[must_use]
+    pub fn disks(&self) -> Vec<&str> {
+        let lists = self.options().filter(|option| option.name == DISKS_OPTION);
+        let disks = lists.flat_map(|list| list.value.split([',', ' ', '\t']));
+        disks.filter(|disk| self.has_storage_agent() && !disk.is_empty()).collect()
     }
 
     /// The SCSI reservation key by which a storage agent knows the node, if the configuration gives

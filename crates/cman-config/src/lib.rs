@@ -102,11 +102,11 @@ pub use duration::parse_duration;
 pub use editable::EditableFile;
 pub use feature_level::{LEVEL_ATTRIBUTE, LEVEL_MAX};
 pub use fencing::{
-    AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
-    NodeFencing, OPTIONS_FILE, Uses, is_storage_agent,
+    AutomaticFencing, DISKS_OPTION, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption,
+    Fencing, GUARD_AGENT, NodeFencing, OPTIONS_FILE, Uses, is_storage_agent,
 };
 pub use further_links::LinkConfig;
-pub use guard::GuardConfig;
+pub use guard::{Evidence, GuardConfig, RISK_DATA_LOSS, WatchdogDoubt, WatchdogFacts};
 pub use maintenance::{Covered, Maintenance};
 pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
@@ -121,7 +121,7 @@ pub use services::{
     ServiceAddress, ServiceCheck, ServiceConfig, settings as service_settings,
 };
 pub use steps::{Agent, Mount, STEPS_MAX, Step};
-pub use template::{escape, template};
+pub use template::{escape, fits_into_xml, template};
 pub use text::shown;
 pub use value::{attribute, written_name};
 pub use witness::{Credentials, DISK_SLOTS_MAX, Location, StoreKind, WitnessConfig};

@@ -84,6 +84,7 @@ pub(crate) fn config(
         is_two_node: quorum.two_node,
     };
     let services = read_services::read(root, &cluster, findings);
+    let guard = guard::read(root, &services, findings);
 
     let config = Config {
         config_version: config_version?,
@@ -116,7 +117,7 @@ pub(crate) fn config(
         // A witness, a tie-breaker on shared storage, acts as the quorum device, and has its own
         // period.
         device_poll: witness_poll.or(cman.device_poll).unwrap_or(default_poll),
-        guard: guard::read(root, findings),
+        guard,
         maintenance: maintenance::read(root, findings),
         alert: alert::read(root, findings),
     };

@@ -192,6 +192,7 @@ static GUARD: Element = Element {
     name: "guard",
     attributes: &[
         ("programs", Read),
+        (crate::guard::RISK_DATA_LOSS, Read),
         entry(&settings::GUARD_STOP_TIME),
         entry(&settings::GUARD_TIMEOUT),
         ("watchdog", Read),

@@ -38,11 +38,16 @@ pub fn escape(text: &str) -> String {
             '\t' => out.push_str("&#9;"),
             '\n' => out.push_str("&#10;"),
             '\r' => out.push_str("&#13;"),
-            '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => out.push('\u{fffd}'),
             c => out.push(c),
         }
     }
     out
+}
+
+/// Whether XML, the format of the configuration, can hold this character.
+#[must_use]
+pub const fn fits_into_xml(character: char) -> bool {
+    matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
 #[cfg(test)]
@@ -51,12 +56,11 @@ mod tests {
 
     #[test]
     fn template_contains_the_given_values() {
-        let hostile = "<a b=\"c\">&'\t\n\r\u{0}\u{ffff}";
+        let hostile = "<a b=\"c\">&'\t\n\r";
         let text = template(hostile, &[(1, hostile)], Some(700));
         let document = roxmltree::Document::parse(&text).unwrap();
-        let want = hostile.replace(['\u{0}', '\u{ffff}'], "\u{fffd}");
         let named: Vec<_> = document.descendants().filter_map(|n| n.attribute("name")).collect();
-        assert_eq!(named, [want.as_str(), want.as_str()]);
+        assert_eq!(named, [hostile, hostile]);
         let token = document.descendants().find_map(|n| n.attribute("token"));
         assert_eq!(token, Some("700"));
     }

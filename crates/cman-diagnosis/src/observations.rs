@@ -83,6 +83,8 @@ pub struct Machine {
     pub problems: Vec<Problem>,
     /// Whether its watchdog is about to reset it.
     pub is_resetting: bool,
+    /// Whether its guard is running, but promises nothing for lack of evidence (FR-21).
+    pub has_unproven_watchdog: bool,
 }
 
 impl Observations<'_> {

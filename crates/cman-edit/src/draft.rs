@@ -196,6 +196,11 @@ impl<'f> Draft<'f> {
         let mut changed = String::with_capacity(text.len() + 1024);
         let mut copied = 0;
         for (range, new) in &self.replacements {
+            if let Some(character) =
+                new.chars().find(|character| !cman_config::fits_into_xml(*character))
+            {
+                return Err(EditError::ControlCharacter(character.into()));
+            }
             changed.push_str(text.get(copied..range.start).unwrap_or(""));
             changed.push_str(new);
             copied = range.end;

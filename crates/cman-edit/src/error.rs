@@ -9,6 +9,11 @@ pub enum EditError {
     /// The file is not text or not XML, or has a value that cannot be changed.
     #[error(transparent)]
     File(#[from] Diagnostics),
+    /// A value has a character with this number, which XML cannot hold.
+    #[error(
+        "a value contains the control character U+{0:04X}, which cluster.conf cannot hold; remove it"
+    )]
+    ControlCharacter(u32),
     /// The name for a new node, service or fence device is already in use.
     #[error("{what} {name} already exists in {file}; choose another name")]
     Exists {

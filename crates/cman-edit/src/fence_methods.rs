@@ -22,7 +22,7 @@ use crate::{
     fence_devices::{AUTOMATIC_FENCING, LIST, insert_device, switch_automatic_on},
     find, nodes, watchdog_timeout,
 };
-use cman_config::{EditableFile, GUARD_AGENT, is_storage_agent};
+use cman_config::{EditableFile, GUARD_AGENT, RISK_DATA_LOSS, is_storage_agent};
 use core::time::Duration;
 use roxmltree::Node;
 
@@ -173,6 +173,8 @@ pub struct NewGuard<'a> {
     pub timeout: Option<u32>,
     /// The seconds that programs have to stop.
     pub stop_time: Option<u32>,
+    /// Whether a watchdog counts as fencing without evidence.
+    pub risks_data_loss: Option<bool>,
 }
 
 /// Makes the guard a fence method of every node that may run services, and switches automatic
@@ -237,7 +239,8 @@ fn set_guard_settings(
         .with_some("programs", (!new.programs.is_empty()).then(|| new.programs.join(" ")))
         .with_some("watchdog", new.watchdog)
         .with_some("timeout", timeout)
-        .with_some("stop_time", new.stop_time);
+        .with_some("stop_time", new.stop_time)
+        .with_some(RISK_DATA_LOSS, new.risks_data_loss.map(u8::from));
     match present {
         Some(guard) => {
             for (name, value) in &wanted.attributes {

@@ -89,6 +89,8 @@ impl Invitation {
         let is_added = |c: char| c.is_whitespace() || ['"', '\'', '`', '\\', '>'].contains(&c);
         let line = Zeroizing::new(line.replace(is_added, ""));
         let (_command, rest) = line.split_once(WORD).ok_or(LineError::OtherText)?;
+        // The whole command may have been passed, which goes on with `| cman join -`.
+        let rest = rest.split('|').next().unwrap_or_default();
         let digits = rest.strip_prefix(VERSION).ok_or(LineError::OtherRelease)?;
         decode(digits).ok_or(LineError::Damaged)
     }
@@ -148,7 +150,7 @@ mod tests {
         let line = invitation().to_line();
         for (start, end) in (0..line.len()).map(|at| line.split_at(at)) {
             for wrap in ["\n", " \\\n  ", "\r\n> "] {
-                let pasted = format!("\"sudo cman join {start}{wrap}{end}\"");
+                let pasted = format!("\"echo {start}{wrap}{end} | sudo cman join -\"");
                 assert_eq!(Invitation::parse(&pasted), Ok(invitation()), "{pasted}");
             }
         }

@@ -37,6 +37,7 @@
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
+//! | [`virtual_machine`] | whether this machine is virtual |
 //! | [`freeze`] | detects and thaws a frozen file system |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`replacement`] | the files that show whether another node has taken work over |
@@ -91,5 +92,6 @@ pub mod timer;
 pub mod trusted_path;
 #[cfg(feature = "network")]
 pub mod udp;
+pub mod virtual_machine;
 pub mod waker;
 pub mod watchdog;

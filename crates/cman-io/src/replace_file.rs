@@ -57,8 +57,7 @@ pub fn replace_config(
         fchown(&temporary.file, Some(found.uid()), Some(found.gid()))?;
     }
 
-    let strangers = if found.gid() == ROOT_GROUP { GROUP | OTHERS } else { OTHERS };
-    let withdrawn = if has_secrets { strangers } else { 0 };
+    let withdrawn = if has_secrets { strangers(&found) } else { 0 };
     temporary.complete(found.mode() & 0o7777 & !withdrawn)?;
 
     if let Some(old) = old
@@ -67,6 +66,27 @@ pub fn replace_config(
         return Err(io::Error::other("it was changed in the meantime; try again"));
     }
     temporary.replace(path, new)
+}
+
+/// The permissions that a file with passwords must not have.
+fn strangers(file: &fs::Metadata) -> u32 {
+    if file.gid() == ROOT_GROUP { GROUP | OTHERS } else { OTHERS }
+}
+
+/// Takes the permissions from an existing file that [`replace_config`] would take, if its content
+/// has secrets. Returns whether it has changed the file.
+///
+/// # Errors
+/// The system refuses.
+pub fn protect_secrets(path: &Path, has_secrets: impl FnOnce(&[u8]) -> bool) -> io::Result<bool> {
+    let pinned = Pinned::open(path)?;
+    let file = regular_file::open(pinned.path())?;
+    let found = file.metadata()?;
+    if found.mode() & strangers(&found) == 0 || !has_secrets(&fs::read(pinned.path())?) {
+        return Ok(false);
+    }
+    file.set_permissions(Permissions::from_mode(found.mode() & 0o7777 & !strangers(&found)))?;
+    Ok(true)
 }
 
 /// Creates a file with all its content.

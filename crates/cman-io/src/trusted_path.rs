@@ -12,6 +12,7 @@ use rustix::{
 use std::{
     ffi::{OsStr, OsString},
     fmt, io,
+    os::unix::fs::MetadataExt,
     os::{
         fd::{AsRawFd, OwnedFd},
         unix::ffi::OsStrExt,
@@ -23,6 +24,7 @@ use std::{
 const LINKS_MAX: u32 = 40;
 /// Opens a name only to refer to it. This has no effect on a device, and does not follow a link.
 const REFERENCE: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+const STICKY: u32 = 0o1000;
 const NEW_DIRECTORY_MODE: u32 = 0o755;
 
 /// The reason why a user who is not trusted can change a path.
@@ -59,10 +61,32 @@ impl fmt::Display for Exposure {
 #[must_use]
 pub fn exposure(path: &Path) -> Option<Exposure> {
     let mut walk = Walk::new(path).ok()?;
-    match walk.finish(Missing::Fail) {
+    let exposure = match walk.finish(Missing::Fail) {
         Ok(()) => walk.redirection.or_else(|| walk.current.exposure(&walk.real)),
         Err(_) => walk.redirection,
-    }
+    }?;
+
+    // Whoever can replace this very program gains nothing from another file.
+    let (Exposure::Owner { path, .. } | Exposure::Writable { path, .. }) = &exposure;
+    let leads_to_this_program = std::env::current_exe().is_ok_and(|own| own.starts_with(path))
+        && !std::fs::metadata(path).is_ok_and(|found| found.mode() & STICKY != 0);
+    (!leads_to_this_program).then_some(exposure)
+}
+
+/// Whether a local group has no member except root. Older installations of Debian give `/usr/local`
+/// to such a group, `staff`. The name service is not asked, because it may wait for the network.
+fn is_empty_group(gid: u32) -> bool {
+    let (Ok(groups), Ok(users)) =
+        (std::fs::read_to_string("/etc/group"), std::fs::read_to_string("/etc/passwd"))
+    else {
+        return false;
+    };
+    let gid = gid.to_string();
+    let fields = |line| Vec::from_iter(str::split(line, ':'));
+    let is_listed_empty = |line| matches!(fields(line)[..], [_, _, id, "" | "root"] if id == gid);
+    let is_primary_of_user =
+        |line| matches!(fields(line)[..], [_, _, uid, id, ..] if id == gid && uid != "0");
+    groups.lines().any(is_listed_empty) && !users.lines().any(is_primary_of_user)
 }
 
 /// Resolves as much of a path as exists and is trusted, and leaves the rest as it is.
@@ -185,6 +209,7 @@ struct Inode {
     reference: OwnedFd,
     kind: FileType,
     uid: u32,
+    gid: u32,
     mode: Mode,
 }
 
@@ -192,11 +217,17 @@ impl Inode {
     fn new(reference: OwnedFd) -> io::Result<Self> {
         // Without `DONT_SYNC`, a dead NFS server would block this call.
         let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-        let wanted = StatxFlags::TYPE | StatxFlags::MODE | StatxFlags::UID;
+        let wanted = StatxFlags::TYPE | StatxFlags::MODE | StatxFlags::UID | StatxFlags::GID;
         let found = statx(&reference, "", flags, wanted)?;
         let mode = found.stx_mode.into();
         let kind = FileType::from_raw_mode(mode);
-        Ok(Self { reference, kind, uid: found.stx_uid, mode: Mode::from_raw_mode(mode) })
+        Ok(Self {
+            reference,
+            kind,
+            uid: found.stx_uid,
+            gid: found.stx_gid,
+            mode: Mode::from_raw_mode(mode),
+        })
     }
 
     fn has_trusted_owner(&self) -> bool {
@@ -205,9 +236,13 @@ impl Inode {
 
     /// With an ACL, the permissions of the group show the most that any entry grants.
     fn exposure(&self, path: &Path) -> Option<Exposure> {
+        let has_acl =
+            || rustix::fs::lgetxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
         if !self.has_trusted_owner() {
             Some(Exposure::Owner { path: path.to_owned(), uid: self.uid })
-        } else if self.mode.intersects(Mode::WGRP | Mode::WOTH) {
+        } else if self.mode.contains(Mode::WOTH)
+            || (self.mode.contains(Mode::WGRP) && (has_acl() || !is_empty_group(self.gid)))
+        {
             Some(Exposure::Writable { path: path.to_owned(), mode: self.mode.as_raw_mode() })
         } else {
             None

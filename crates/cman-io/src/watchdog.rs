@@ -28,6 +28,8 @@ struct Support {
     identity: [u8; 32],
 }
 
+/// The name of the driver `softdog`, which is only a timer of the kernel.
+pub const SOFTWARE_DRIVER: &str = "Software Watchdog";
 /// Writing this character lets the watchdog stop when its device is closed.
 const MAGIC_CLOSE: &[u8] = b"V";
 /// The major and minor number of `/dev/watchdog`, which is an alias of the first device.

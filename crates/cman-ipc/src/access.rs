@@ -226,11 +226,13 @@ impl ClassicRequest {
             | Self::FenceGuard { .. }
             | Self::FenceSettle { .. }
             | Self::GuardFollows { .. }
+            | Self::GuardDoubts { .. }
             | Self::GuardSees { .. } => Permission::Internal,
             Self::FenceDone { .. }
             | Self::FenceLifted { .. }
             | Self::FenceSet { .. }
             | Self::FenceStart { .. }
+            | Self::ProposeConfig { .. }
             | Self::SetConfigVersion { version: 1.. }
             | Self::SetDebug { .. }
             | Self::SetDirty

@@ -183,6 +183,12 @@ messages! {
             /// The state.
             state: GuardState,
         } = 0x0085 => GUARD_SEES,
+        /// Tell the daemon why the watchdog of this machine does not count as fencing -> `Done`.
+        /// This holds for as long as the guard keeps reporting its state.
+        GuardDoubts {
+            /// The reason and the remedy, for operators; empty if there is no such doubt.
+            why: Bytes,
+        } = 0x0086 => GUARD_DOUBTS,
         /// Subscribe to [`Notice`](crate::Notice)s, except for those of ports and views, or
         /// unsubscribe -> `Done`. The daemon asks subscribers before a shutdown.
         Notify {
@@ -238,6 +244,13 @@ messages! {
             /// The version.
             version: u64,
         } = 0x0052 => SET_CONFIG_VERSION,
+        /// Make this the configuration of all members -> `Done`; `Invalid`, `Refused`.
+        ProposeConfig {
+            /// The version in force of which it is a change.
+            base_version: u64,
+            /// The text of `cluster.conf`.
+            content: Bytes,
+        } = 0x0087 => PROPOSE_CONFIG,
         /// Change the votes of a node -> `Done`; `Invalid`, `NotFound`, `NotMember`.
         SetVotes {
             /// The node; `None` for this one.

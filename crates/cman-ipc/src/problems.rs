@@ -122,9 +122,18 @@ codes! {
     ServiceOverlap = "service-overlap", Critical;
     AddressOutdated = "address-outdated", Warning;
     WireVersion = "wire-version", Warning;
+    WatchdogUnproven = "watchdog-unproven", Warning;
+    WrongInstance = "wrong-instance", Critical;
 }
 
 impl ProblemCode {
+    /// Whether the only good data of the service may be on its present node, so that a move would
+    /// lose it.
+    #[must_use]
+    pub const fn ties_service_to_its_node(self) -> bool {
+        matches!(self, Self::ServiceOverlap | Self::WrongInstance)
+    }
+
     /// Whether an operator has asked for this state, which ends by itself.
     #[must_use]
     pub const fn is_planned(self) -> bool {

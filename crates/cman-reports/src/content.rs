@@ -31,6 +31,10 @@ pub enum Topic {
     Alert = 8,
     /// The lock belongs to a job of `cman run`.
     Job = 9,
+    /// The fence methods that a node has found to be unreliable.
+    FenceDoubts = 10,
+    /// How far the data on a disk of a service has come.
+    Generation = 11,
 }
 
 /// A type that travels as the payload of a lock request.

@@ -24,6 +24,8 @@ pub enum Reason {
         /// The name of the other service.
         service: String,
     },
+    /// The health check has found that clients reach another instance of the program (KP-49).
+    WrongInstance,
     Other(#[serde(serialize_with = "clause")] String),
 }
 
@@ -63,6 +65,9 @@ impl fmt::Display for Reason {
             Self::MissingService { need, service } => {
                 write!(f, "{need}, and the service {service} is not running here")
             }
+            Self::WrongInstance => f.write_str(
+                "the wrong instance is serving, and any other node would start the old data",
+            ),
             Self::Other(text) => f.write_str(text),
         }
     }

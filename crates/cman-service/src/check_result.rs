@@ -11,6 +11,10 @@ pub const STATUS_NODE_FAULT: i32 = 198;
 /// recovering, or needs an administrator.
 pub const STATUS_BUSY: i32 = 199;
 
+/// The exit status with which a check says that clients reach another instance of the program than
+/// the service's. Any other node would start the service's own instance, with old data.
+pub const STATUS_WRONG_INSTANCE: i32 = 197;
+
 /// The result of one run of a check. If the node cannot even start the command, there is no result.
 pub type CheckResult = Result<(), CheckFailure>;
 
@@ -34,6 +38,16 @@ pub enum FailureKind {
     Busy,
     /// The program has ended on this node, or is set up wrongly here.
     NodeFault,
+    /// Another instance of the program is serving the clients.
+    WrongInstance,
+}
+
+impl FailureKind {
+    /// Whether the check has said that the service has to stay where it is.
+    #[must_use]
+    pub const fn forbids_failover(self) -> bool {
+        matches!(self, Self::Busy | Self::WrongInstance)
+    }
 }
 
 impl CheckFailure {
@@ -49,6 +63,7 @@ pub fn of_status(status: i32) -> CheckResult {
         126 => (FailureKind::Unexplained, ", command not executable"),
         127 => (FailureKind::Unexplained, ", command not found"),
         STATUS_NODE_FAULT => (FailureKind::NodeFault, ", a fault of this node"),
+        STATUS_WRONG_INSTANCE => (FailureKind::WrongInstance, ", the wrong instance is serving"),
         STATUS_BUSY => (FailureKind::Busy, ", busy or recovering, or needs an administrator"),
         _ => (FailureKind::Unexplained, ""),
     };

@@ -42,6 +42,10 @@ pub enum Question {
     MountUse(String),
     /// The node with this id may start the service once, even if its copy is out of date (DR-08).
     AcceptLoss { service: String, node: u32 },
+    /// The disks that the node with this id sees have the right data of the service (KP-48).
+    AcceptDisk { service: String, node: u32 },
+    /// Does the node have a process with this name, or a program that would have it?
+    Process(String),
 }
 
 impl Content for Question {
@@ -95,6 +99,12 @@ pub enum Line {
     NeedsTime(#[serde(serialize_with = "clause")] String),
     /// A remark that is shown only if the service has no health check.
     NeedsCheck(#[serde(serialize_with = "clause")] String),
+    /// The service needs this mount of a disk, which only fencing can take from a lost node.
+    NeedsFencing(#[serde(serialize_with = "clause")] String),
+    /// A unit keeps its state in this directory, which is on no disk of the service.
+    LocalState(#[serde(serialize_with = "clause")] String),
+    /// The device of a mount has the file system with this UUID.
+    FileSystem { device: String, uuid: String },
     /// Why the node cannot start the service.
     Obstacle(#[serde(serialize_with = "clause")] String),
     /// A process uses the file system that the service has mounted on this directory.
@@ -122,6 +132,8 @@ pub fn describe(composition: &Composition) -> Vec<Line> {
         Remark::General(text) => Line::Remark(text),
         Remark::NeedsTime(text) => Line::NeedsTime(text),
         Remark::NeedsCheck(text) => Line::NeedsCheck(text),
+        Remark::NeedsFencing(mount) => Line::NeedsFencing(mount),
+        Remark::LocalState(directory) => Line::LocalState(directory),
     }));
     lines
 }

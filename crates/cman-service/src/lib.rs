@@ -11,6 +11,7 @@
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
 //! | [`drbd`] | whether this node's copy of mirrored data has every acknowledged write |
+//! | [`generation`] | whether a disk has the data that the service last wrote |
 //! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`sides`] | which side of a split could run more services |
@@ -29,6 +30,7 @@ pub mod balance;
 pub mod check_result;
 pub mod details;
 pub mod drbd;
+pub mod generation;
 pub mod inquiry;
 pub mod keeper;
 pub mod mount_table;

@@ -22,7 +22,7 @@ use cman_ipc::{
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_reports::HolderState;
+use cman_reports::{HolderState, Reason};
 use cman_types::{NodeId, NodeSet, lock::STOP_TIME};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -363,6 +363,18 @@ pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     let services: BTreeSet<_> = reports::all(locks).map(Report::service).collect();
     let alarm = |service: &str| {
         let holder = Reports::of(service, locks).holder().filter(Holder::is_unusable)?;
+        if holder.state == HolderState::Unhealthy(Reason::WrongInstance) {
+            let text = format!(
+                "the clients of {service} reach a program on {} that is not in the service, so a \
+                 failover or a reboot would lose what they write",
+                config.node_name(holder.node)
+            );
+            let problem = Problem::new(ProblemCode::WrongInstance, text).on(holder.node);
+            let repair = format!("cman service set {service} --unit UNIT");
+            return Some(
+                problem.of_service(service).advising("; name the right unit with", repair),
+            );
+        }
         let text = format!(
             "service {service} is unhealthy on {}, but keeps running there unless another node is \
              likely to do better",
@@ -414,6 +426,15 @@ pub fn narrow_places(
     if holder.as_ref().is_some_and(|holder| holder.state.is_down()) {
         // This holder neither runs the service, nor lets another node do so.
         places.candidates.clear();
+        return;
+    }
+
+    // No other node has the data of a wrong instance, so there is no standby (KP-49).
+    if holder
+        .as_ref()
+        .is_some_and(|holder| holder.state == HolderState::Unhealthy(Reason::WrongInstance))
+    {
+        places.candidates.retain(|node| Some(*node) == places.holder);
         return;
     }
 

@@ -3,8 +3,20 @@
 /// The replacement for a secret in output.
 pub const HIDDEN: &str = "***";
 
-/// A setting is secret if its name contains one of these words.
-const SECRET_WORDS: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pwd", "secret"];
+/// A setting is secret if its name contains one of these words. IPMI calls its key `hexadecimal_kg`.
+const SECRET_WORDS: [&str; 11] = [
+    "_kg",
+    "auth",
+    "community",
+    "credential",
+    "key",
+    "pass",
+    "private",
+    "psk",
+    "pwd",
+    "secret",
+    "session_url",
+];
 /// These names contain such a word, but their values are only paths or switches.
 const HARMLESS_NAMES: [&str; 3] = ["keyfile", "key_file", "secauth"];
 

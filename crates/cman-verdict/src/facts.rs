@@ -57,7 +57,7 @@ impl Facts<'_> {
             ServiceState::Running => !service.reason.is_empty(),
             // A service whose check fails is listed as down, even though its processes are running.
             ServiceState::Down => self.diagnosis.problems.iter().any(|problem| {
-                problem.code == ProblemCode::ServiceUnhealthy
+                matches!(problem.code, ProblemCode::ServiceUnhealthy | ProblemCode::WrongInstance)
                     && problem.service.as_ref() == Some(&service.name)
             }),
             _ => false,

@@ -39,7 +39,7 @@ pub(crate) use mount_point::run_unmount_command;
 pub(crate) use runner::{StepCommand, run_command};
 pub(crate) use store::Stores;
 pub(crate) use supervisor::Supervisor;
-pub(crate) use trial::try_out;
+pub(crate) use trial::{file_systems, try_out};
 
 /// An error is a phrase that becomes part of a message for the operator.
 type Result<T> = std::result::Result<T, String>;

@@ -13,10 +13,12 @@ use crate::mounts::{self, Entry, btrfs};
 use cman_config::{Mount, Step};
 use cman_io::{
     clock,
+    direct_disk::DirectDisk,
     trusted_path::{self, Pinned},
     waker::Waker,
 };
 use cman_service::{
+    mount_table::has_option,
     steps::{Finding, StepList},
     units::is_system_directory,
 };
@@ -90,6 +92,25 @@ pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) ->
          before the mount",
         layer.activation()
     ))
+}
+
+/// Whether a file system of this type needs a repair after its node has died.
+fn lacks_journal(file_system: &str, device: &str) -> bool {
+    /// The place of the flag "has a journal" in the superblock of ext4.
+    const FLAGS_OFFSET: usize = 1024 + 0x5c;
+    const HAS_JOURNAL: u8 = 4;
+
+    match file_system {
+        "ext2" | "vfat" | "exfat" => true,
+        "ext4" => {
+            let start = DirectDisk::open_for_reading(Path::new(device))
+                .and_then(|mut disk| disk.read_start(4096));
+            start.is_ok_and(|start| {
+                start.get(FLAGS_OFFSET).is_some_and(|flags| flags & HAS_JOURNAL == 0)
+            })
+        }
+        _ => false,
+    }
 }
 
 impl Mounter<'_> {
@@ -198,6 +219,8 @@ impl Mounter<'_> {
             self.check_btrfs_owners(uuid)?;
         }
 
+        let is_read_only =
+            self.mount.options.as_ref().is_some_and(|options| has_option(options, "ro"));
         // Trailing digits are ignored, because the driver ext4 also mounts ext3, and ntfs3 mounts
         // ntfs.
         let family = |name: &str| name.trim_end_matches(char::is_numeric).to_owned();
@@ -208,6 +231,12 @@ impl Mounter<'_> {
             }
             (Some(found), Some(given)) if given != "auto" && family(given) != family(found) => {
                 Err(format!("{name} contains {found}, expected {given}"))
+            }
+            (Some(found), _) if !is_read_only && lacks_journal(found, &device.path) => {
+                Err(format!(
+                    "{name} contains {found} without a journal, which a failover would corrupt; use \
+                 ext4 or XFS with one, or mount it with `ro`"
+                ))
             }
             _ => Ok(()),
         }

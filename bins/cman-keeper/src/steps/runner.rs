@@ -13,11 +13,11 @@ use super::{
     agent::{Action, Caller},
     device::Device,
     drbd,
-    mount::{self, Mounter},
+    mount::{self, Mounter, real_directory},
     store::{Store, Trace},
     unmount::Unmounter,
 };
-use crate::{drbd::Resource, log, shortage};
+use crate::{drbd::Resource, generations, log, shortage};
 use cman_config::{Agent, Mount, Step};
 use cman_io::{signals::while_blocked, waker::Waker};
 use cman_service::steps::{Finding, Operation, StepList, ocf};
@@ -146,7 +146,17 @@ impl Runner {
     }
 
     fn probe_mount(&self, mount: &Mount) -> Result<Finding> {
-        self.mounter(mount, &self.store.other_lists()).examine(&mount::table()?)
+        let finding = self.mounter(mount, &self.store.other_lists()).examine(&mount::table()?)?;
+        if finding == Finding::Stopped {
+            let directory = real_directory(mount);
+            generations::check_uuid(
+                self.store.run_dir(),
+                &self.list.service,
+                &directory.to_string_lossy(),
+                &mount.device,
+            )?;
+        }
+        Ok(finding)
     }
 
     fn monitor_mount(&self, mount: &Mount) -> Result<Finding> {
@@ -196,7 +206,16 @@ impl Runner {
         self.store.set_trace(self.index, Some(&trace))?;
         let device =
             if is_mounted { mounter.identify(&device)? } else { mounter.mount(&device)? };
-        self.store.set_trace(self.index, Some(&Trace { device: Some(device), ..trace }))
+        let path = device.path.clone();
+        self.store.set_trace(self.index, Some(&Trace { device: Some(device), ..trace }))?;
+
+        let directory = real_directory(mount);
+        generations::check_and_mark(
+            self.store.run_dir(),
+            &self.list.service,
+            &directory.to_string_lossy(),
+            Some(&path),
+        )
     }
 
     fn start_drbd(&self, name: &str) -> Result<()> {
@@ -298,6 +317,16 @@ impl Runner {
         let service = &self.list.service;
         let cancel = &self.cancel;
         let Some(device) = device else { return Ok(()) };
+
+        // The next node then refuses any copy that was taken before this stop.
+        if was_free {
+            let directory = real_directory(mount);
+            generations::renew_in_child(
+                self.store.run_dir(),
+                service,
+                &directory.to_string_lossy(),
+            );
+        }
         Unmounter { service, mount, device, was_free, cancel }.run()
     }
 }

@@ -205,9 +205,7 @@ impl Supervisor {
             if found != self.foreign_use {
                 self.foreign_use = found;
                 has_changed = true;
-                for directory in &self.directories {
-                    self.schedule.hasten(directory.index);
-                }
+                self.examine_mounts_soon();
             }
         }
 
@@ -225,6 +223,12 @@ impl Supervisor {
 
         self.follow_schedule();
         has_changed
+    }
+
+    pub(crate) fn examine_mounts_soon(&mut self) {
+        for directory in &self.directories {
+            self.schedule.hasten(directory.index);
+        }
     }
 
     /// Records the result of a task. Returns whether the caller has to call [`Self::observe`].

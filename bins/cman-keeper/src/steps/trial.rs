@@ -12,10 +12,11 @@ use super::{
     device_watcher, drbd,
     mount::{self, Mounter},
 };
-use crate::drbd::Resource;
+use crate::{drbd::Resource, generations};
 use cman_config::{Agent, Mount, Step};
 use cman_io::{clock, waker::Waker};
 use cman_service::{
+    inquiry::Line,
     steps::{Finding, StepList, Trial, ocf},
     times::ANSWER_TIME_MAX,
 };
@@ -66,6 +67,14 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
         }
     }
     Vec::new()
+}
+
+/// The file system on each device, so that the command can compare them among the nodes (KP-48).
+pub(crate) fn file_systems(trial: &Trial) -> impl Iterator<Item = Line> {
+    trial.list.mounts().filter_map(|mount| {
+        let uuid = generations::uuid_of(&mount.device)?;
+        Some(Line::FileSystem { device: mount.device.clone(), uuid })
+    })
 }
 
 struct Examiner<'a> {

@@ -253,6 +253,10 @@ impl Properties {
             needed_files: self.needed_files(),
             preparable_files: self.preparable_files(),
             needed_user: self.needed_user(),
+            state_directories: Vec::from_iter(
+                self.names(&["StateDirectory"]).iter().map(|name| format!("/var/lib/{name}")),
+            ),
+            has_own_root: !(self.text("RootDirectory") + &self.text("RootImage")).is_empty(),
             mount: (name.ends_with(".mount") && !mount.directory.is_empty()).then_some(mount),
             name,
         }

@@ -6,7 +6,7 @@
 
 use super::examinations;
 use crate::{
-    PROGRAM, Result,
+    PROGRAM, Result, generations,
     inbox::{Message, Outbox},
     network::Network,
     units::{Command, Subject, Units},
@@ -139,6 +139,9 @@ impl<'a> Answers<'a> {
             Question::Program(program) => {
                 examine_in_thread(reply, move || examinations::find_program(&program))?;
             }
+            Question::Process(name) => {
+                examine_in_thread(reply, move || examinations::find_process(&name))?;
+            }
             Question::Check(trial) => {
                 examine_in_thread(reply, move || examinations::try_check(&run_dir, trial))?;
             }
@@ -153,8 +156,16 @@ impl<'a> Answers<'a> {
             Question::AcceptLoss { service, node } if node == self.own_node.get() => {
                 order(service, Input::Drbd(DrbdInput::AcceptLoss), reply);
             }
+            Question::AcceptDisk { service, node } if node == self.own_node.get() => {
+                match generations::accept(&run_dir, &service) {
+                    Ok(()) => self.units.send(Command::ProbeAgain { service, reply }),
+                    Err(error) => reply.send(vec![Line::Obstacle(error.to_string())])?,
+                }
+            }
             // These questions are for another node.
-            Question::Connect(_) | Question::AcceptLoss { .. } => reply.send(Vec::new())?,
+            Question::Connect(_) | Question::AcceptLoss { .. } | Question::AcceptDisk { .. } => {
+                reply.send(Vec::new())?;
+            }
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use cman_config::{ServiceConfig, Step};
 use cman_io::{clock, trusted_path, waker::Waker};
 use cman_service::{
     Work,
+    check_result::FailureKind,
     inquiry::{CheckTrial, ConnectTrial, Line},
     reports::Reports,
     times::ANSWER_TIME_MAX,
@@ -39,10 +40,29 @@ pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
     let script = r#"path=$(command -v -- "$PROGRAM") && { test ! -e "$path" || test -x "$path"; }"#;
     let variables = [("PROGRAM", program.to_owned())];
     let outcome = check::run_command(script, &variables, RUN_TIME_MAX, &Waker::new()?);
-    if outcome.result.is_ok() {
-        return Ok(Vec::new());
+    if outcome.result.is_err() {
+        return Ok(vec![Line::Obstacle(format!(
+            "{program}: command not found, or not executable"
+        ))]);
     }
-    Ok(vec![Line::Obstacle(format!("{program}: command not found, or not executable"))])
+
+    let path = Path::new(program);
+    let exposure = if path.is_absolute() { trusted_path::exposure(path) } else { None };
+    let obstacle =
+        |why| Line::Obstacle(format!("users other than root can change {program}, because {why}"));
+    Ok(Vec::from_iter(exposure.map(obstacle)))
+}
+
+/// Looks for a process with this name, or for an installed program that would have it.
+pub(super) fn find_process(name: &str) -> Result<Vec<Line>> {
+    // The kernel keeps 15 bytes of a name. A search that fails or takes too long proves nothing.
+    let script = r#"grep -qsxF -- "$(printf %.15s "$NAME")" /proc/[0-9]*/comm ||
+        test -n "$(find /usr /opt /snap -name "$NAME*" ! -type d -executable -print -quit)" ||
+        exit 198"#;
+    let variables = [("NAME", name.to_owned())];
+    let outcome = check::run_command(script, &variables, RUN_TIME_MAX, &Waker::new()?);
+    let is_missing = outcome.result.is_err_and(|failure| failure.kind == FailureKind::NodeFault);
+    Ok(Vec::from_iter(is_missing.then(|| Line::Obstacle(format!("there is no program {name}")))))
 }
 
 /// Tests a proposed health check once, if the service runs on this node (KP-36).

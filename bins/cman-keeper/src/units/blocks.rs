@@ -1,57 +1,47 @@
-//! The list of *blocked* units, which systemd starts only if a permit file exists for them. The
-//! *keeper*, which is this program, creates the permits while it holds the cluster-wide lock of
-//! their service. This keeps a boot, a package or an operator from starting a service on a node
-//! that does not hold its lock (KP-15).
-//!
-//! The configuration names one unit for each service, but its sockets, mounts and parts are blocked
-//! too. Each line of the list has a blocked unit, followed by the configured unit of its service. A
-//! service's first line is that of its main unit: the configured one, with any alias resolved. At
-//! each reload of systemd, `packaging/block-generator` turns the list into drop-ins.
+//! Keeps the file with the [`BlockList`] up to date. It names the units that systemd starts only if
+//! a permit file exists for them. The *keeper*, which is this program, creates the permits while it
+//! holds the cluster-wide lock of their service. This keeps a boot, a package or an operator from
+//! starting a service on a node that does not hold its lock (KP-15).
 
-use crate::files;
-use cman_service::units::{Composition, Former};
+use crate::{files, log};
+use cman_io::regular_file;
+use cman_service::units::{BlockList, Composition, Former};
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-const HEADING: &str =
-    "# Written by cman-services(8): a blocked unit, and the unit of its service.\n";
 const DROP_INS: &str = "/run/systemd/generator";
 
 #[derive(Debug)]
 pub(super) struct Blocks {
     /// `None` if this keeper blocks nothing.
     file: Option<PathBuf>,
-    /// Pairs of a blocked unit and the configured unit of its service.
-    lines: Vec<(String, String)>,
-    /// Whether systemd has read these lines.
+    /// What the file had when it was last read or written.
+    list: BlockList,
+    /// Whether systemd has read this list.
     pub(super) is_loaded: bool,
 }
 
 impl Blocks {
     /// Reads the list. An unreadable one counts as empty, and is rewritten later.
     pub(super) fn read(file: Option<PathBuf>) -> Self {
-        let text = file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
-        let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let lines = lines.filter_map(|line| line.split_once(' '));
-        let lines = lines.map(|(name, unit)| (name.to_owned(), unit.to_owned())).collect();
-        let mut blocks = Self { file, lines, is_loaded: true };
+        let list = file.as_deref().and_then(|file| read(file).ok()?).unwrap_or_default();
         // The generator creates the drop-ins at a reload, so they show that systemd has read the
         // list.
-        blocks.is_loaded = blocks.lines.iter().all(|(name, _)| has_drop_in(name));
-        blocks
+        let is_loaded = list.units().all(has_drop_in);
+        Self { file, list, is_loaded }
     }
 
-    /// Whether no unit is blocked, and systemd knows that.
+    /// Whether no unit of a service is blocked, and systemd knows that.
     pub(super) const fn is_empty(&self) -> bool {
-        self.lines.is_empty() && self.is_loaded
+        self.list.current.is_empty() && self.is_loaded
     }
 
     /// The units that belonged to the service with this configured unit when the list was written.
     pub(super) fn former(&self, unit: &str) -> Former {
-        let lines = self.lines.iter().filter(|(_, configured)| configured == unit);
-        let units = lines.map(|(name, _)| name.clone());
+        let blocks = self.list.current.iter().filter(|block| block.owner == unit);
+        let units = blocks.map(|block| block.unit.clone());
         Former { main: units.clone().next(), units: units.collect(), ..Former::default() }
     }
 
@@ -61,35 +51,32 @@ impl Blocks {
         services: impl Iterator<Item = (&'a str, &'a Composition)>,
     ) -> Result<(), String> {
         let Some(file) = &self.file else { return Ok(()) };
-        let mut lines = Vec::new();
-        for (unit, Composition { main, units, .. }) in services {
-            let mut names: Vec<_> = units
-                .iter()
-                .filter(|member| member.is_blocked)
-                .map(|member| &member.name)
-                .collect();
-            // The main unit comes first.
-            names.sort_by_key(|name| (*name != main, *name));
-            lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
-        }
-        lines.sort_by_key(|(_, configured)| configured.clone());
+        // The file is read again, because `cman service unblock` takes units out of it.
+        let found = read(file).map_err(|error| format!("cannot read {error}"))?;
+        let earlier = found.as_ref().unwrap_or(&self.list);
+        let list = BlockList::for_services(services).after(earlier);
 
-        if lines != self.lines || !self.is_written() {
-            write(file, &lines).map_err(|error| format!("cannot write {error}"))?;
-            self.lines = lines;
+        for block in list.former.iter().filter(|block| earlier.current.contains(block)) {
+            log(&format!(
+                "{0} no longer belongs to a service here, and stays blocked until you run `cman \
+                 service unblock {0}`",
+                block.unit
+            ));
+        }
+        if list != found.unwrap_or_default() {
+            files::replace(file, list.to_string().as_bytes(), 0o644)
+                .map_err(|error| format!("cannot write {error}"))?;
             self.is_loaded = false;
         }
+        self.list = list;
         Ok(())
     }
 
-    /// Whether the file has the present lines. Without any lines, no file is needed.
+    /// Whether the file has the units of the services. Without any, no file is needed.
     fn is_written(&self) -> bool {
         let Some(file) = &self.file else { return true };
-        if self.lines.is_empty() {
-            return true;
-        }
-        match fs::read_to_string(file) {
-            Ok(present) => present == text(&self.lines),
+        match read(file) {
+            Ok(found) => found.unwrap_or_default().current == self.list.current,
             // If the node is short of file descriptors, assume that the file is intact. It could
             // not be rewritten anyway (KP-46).
             Err(_) => crate::shortage::rule_out().is_err(),
@@ -101,10 +88,10 @@ impl Blocks {
         self.is_written() && self.verify().is_ok()
     }
 
-    /// Fails if a listed unit has no block, although systemd has read the list.
+    /// Fails if a unit of a service has no block, although systemd has read the list.
     pub(super) fn verify(&self) -> Result<(), String> {
-        match self.lines.iter().find(|(name, _)| !has_drop_in(name)) {
-            Some((name, _)) => Err(format!("the generator cman-block has left out {name}")),
+        match self.list.current.iter().find(|block| !has_drop_in(&block.unit)) {
+            Some(block) => Err(format!("the generator cman-block has left out {}", block.unit)),
             None => Ok(()),
         }
     }
@@ -114,14 +101,8 @@ fn has_drop_in(name: &str) -> bool {
     Path::new(DROP_INS).join(format!("{name}.d/zz-cman.conf")).exists()
 }
 
-fn write(file: &Path, lines: &[(String, String)]) -> io::Result<()> {
-    if lines.is_empty() {
-        return files::remove_file(file);
-    }
-    files::replace(file, text(lines).as_bytes(), 0o644)
-}
-
-fn text(lines: &[(String, String)]) -> String {
-    let lines: String = lines.iter().map(|(name, unit)| [name, " ", unit, "\n"].concat()).collect();
-    HEADING.to_owned() + &lines
+/// Returns `None` if the file does not exist.
+fn read(file: &Path) -> io::Result<Option<BlockList>> {
+    let bytes = regular_file::if_exists(fs::read(file)).map_err(files::at(file))?;
+    Ok(bytes.map(|bytes| BlockList::parse(&String::from_utf8_lossy(&bytes))))
 }

@@ -244,6 +244,15 @@ impl Follower {
                     }
                     self.questions.push((subject, reply));
                 }
+                Command::ProbeAgain { service: name, reply } => {
+                    let is_meant = |service: &&mut TrackedService| service.watch.service == name;
+                    for service in self.services.iter_mut().filter(is_meant) {
+                        if let Some(steps) = &mut service.steps {
+                            steps.examine_mounts_soon();
+                        }
+                    }
+                    let _too_late = reply.send(Vec::new());
+                }
                 Command::End { has_daemon } => {
                     self.ending = Some(has_daemon);
                     self.review_at = Instant::ZERO;
@@ -599,7 +608,8 @@ impl Follower {
                 Some(obstacle) => vec![obstacle],
                 None => steps::try_out(&trial, running.as_ref()),
             };
-            let _too_late = reply.send(obstacles.into_iter().map(Line::Obstacle).collect());
+            let lines = obstacles.into_iter().map(Line::Obstacle);
+            let _too_late = reply.send(lines.chain(steps::file_systems(&trial)).collect());
         })?;
         Ok(())
     }

@@ -84,6 +84,11 @@ pub(crate) enum Command {
         subject: Subject,
         reply: Sender<Vec<Line>>,
     },
+    /// Examines the mounts of a service again at once.
+    ProbeAgain {
+        service: String,
+        reply: Sender<Vec<Line>>,
+    },
     /// The keeper is exiting, and waits for its units to stop. systemd may in turn hold their jobs
     /// back until the keeper has exited, so the thread has to expedite those jobs (KP-12).
     End {

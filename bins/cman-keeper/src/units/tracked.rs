@@ -116,15 +116,6 @@ impl TrackedService {
     }
 
     pub(super) fn set_composition(&mut self, composition: Composition) {
-        let is_gone = |old: &&ServiceUnit| {
-            old.is_blocked && composition.units.iter().all(|unit| unit.name != old.name)
-        };
-        for ServiceUnit { name, .. } in self.composition.units.iter().filter(is_gone) {
-            log(&format!(
-                "{}: {name} no longer belongs to it, and can start here",
-                self.watch.service
-            ));
-        }
         self.composition = composition;
         self.is_outdated = false;
         self.former.main = Some(self.composition.main.clone());

@@ -5,17 +5,18 @@
 //! These are carried over from the present configuration.
 
 use super::{
-    change, check, compare, explain_distance::warning_of_change, options::Files, pause_risk,
-    shell_commands, unknown_names,
+    change, check, compare, explain_distance::warning_of_change, options::Files, shell_commands,
+    unknown_names, unsafe_changes,
 };
 use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_config::Parsed;
+use cman_config::{Parsed, ServiceConfig, Step};
 use cman_edit::{EditableFile, find};
 use cman_tool_support::Failure;
 use cman_types::limits::NODES_MAX;
+use cman_verdict::words::listed;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -54,6 +55,7 @@ pub(crate) fn run(
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
         unknown_names::refuse_in_services(before.as_ref(), &after, &successor.bytes)?;
+        unsafe_changes::refuse(cluster, before.as_ref(), &after)?;
 
         let mut answer = if differences.is_empty() {
             change::unchanged_in(cluster)
@@ -97,7 +99,6 @@ fn dry_run_warnings(cluster: &Cluster, before: Option<&Parsed>, after: &Parsed) 
     let warnings = submit::new_problems(&before.warnings, &after.warnings);
     let mut messages: Vec<_> = warnings.into_iter().map(check::problem_text).collect();
     messages.extend(warning_of_change(cluster, &before.config, &after.config));
-    messages.extend(pause_risk::warning_of_change(Some(before), after));
     messages
 }
 
@@ -171,7 +172,36 @@ fn removals(before: &Parsed, after: &Parsed) -> Vec<String> {
         let names = removed_services.join(", ");
         sentences.push(format!("This file removes and stops these services: {names}."));
     }
+    for old in &before.config.services {
+        let new = after.config.services.iter().find(|new| new.name == old.name);
+        sentences.extend(new.and_then(|new| step_removal(old, new)));
+    }
     sentences
+}
+
+/// Names the steps that a change takes out of a service. A step whose options change is not
+/// removed.
+pub(crate) fn step_removal(old: &ServiceConfig, new: &ServiceConfig) -> Option<String> {
+    let is_kept = |step: &Step| {
+        new.steps.iter().any(|other| match (step, other) {
+            (Step::Mount(mount), Step::Mount(other)) => {
+                (&mount.device, &mount.directory) == (&other.device, &other.directory)
+            }
+            // Of two agents of the same kind, one may have gone.
+            (Step::Agent(agent), Step::Agent(other)) => {
+                let count = |service: &ServiceConfig| {
+                    let agents = service.steps.iter().filter_map(Step::agent);
+                    agents.filter(|found| found.full_name() == agent.full_name()).count()
+                };
+                agent == other || count(new) >= count(old)
+            }
+            _ => step == other,
+        })
+    };
+    let removed: Vec<_> =
+        old.steps.iter().filter(|step| !is_kept(step)).map(Step::to_string).collect();
+    (!removed.is_empty())
+        .then(|| format!("This removes {} from the service {}.", listed(&removed), old.name))
 }
 
 #[derive(Serialize)]
@@ -194,6 +224,7 @@ fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Resul
     let parsed = cman_config::parse(new.name(), new.bytes())?;
     shell_commands::refuse_new_mistakes(None, &parsed.config)?;
     unknown_names::refuse_in_services(None, &parsed, new.bytes())?;
+    unsafe_changes::refuse(cluster, None, &parsed)?;
 
     let version = parsed.config.config_version;
     let file = cluster.file().display().to_string();

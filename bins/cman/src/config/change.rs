@@ -8,7 +8,7 @@
 use crate::{
     config::{
         check, explain_distance::warning_of_change, files, options::Files, shell_commands,
-        unknown_names, wrong_options,
+        unknown_names, unsafe_changes, wrong_options,
     },
     submit::{self, Cluster, Submitted},
     ui::{Answer, json::Schema},
@@ -104,6 +104,9 @@ pub(crate) fn finish(
     if let Ok(after) = &after {
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
         unknown_names::refuse_in_services(before.as_ref().ok(), after, &edited.bytes)?;
+        if files.submit || (files.input.is_none() && files.output.is_none()) {
+            unsafe_changes::refuse(cluster, before.as_ref().ok(), after)?;
+        }
     }
     let new_problems = submit::new_problems(check::problems(&before), check::problems(&after));
     // A shorter timeout may not suffice for distant nodes. Their distance is measured before the

@@ -17,7 +17,6 @@ use super::{
     files,
     node_names::{name, names},
     options::Explain,
-    pause_risk,
     survival::{Electorate, Survival},
     tolerance,
 };
@@ -26,7 +25,8 @@ use crate::{
     ui::{Answer, Dialect, json::Schema},
 };
 use cman_client::ipc::diagnosis::Redundancy;
-use cman_config::{Config, GuardConfig, Parsed, shown};
+use cman_config::{Config, Evidence, GuardConfig, Parsed, shown};
+use cman_io::virtual_machine;
 use cman_overview::json::LossJson;
 use cman_quorum::{Timing, guard::Guard};
 use cman_tool_support::Failure;
@@ -43,9 +43,16 @@ pub(crate) fn run(
     dialect: Dialect,
 ) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.file.as_deref())?;
-    let parsed = cman_config::parse(file.name(), file.bytes())?;
-    let config = &parsed.config;
+    let configured = cman_config::parse(file.name(), file.bytes())?;
     let running = if args.file.is_none() { cluster.membership() } else { None };
+
+    // The times and the redundancy follow from the fence methods that count (FR-21).
+    let unguarded = unguarded_nodes(cluster, &configured, running.is_some());
+    let mut parsed = configured.clone();
+    if !unguarded.is_empty() {
+        parsed.config.guard = None;
+    }
+    let config = &parsed.config;
     let electorate = Electorate::new(&parsed, running.as_ref());
 
     // The daemon knows the real redundancy. Without it, assume that all works as configured.
@@ -70,7 +77,7 @@ pub(crate) fn run(
     } else if let Some(question) = &question {
         Answer::text(question.text(config, &electorate))
     } else {
-        let mut summary = summary(&parsed, &electorate, &redundancy);
+        let mut summary = summary(&parsed, &configured, &unguarded, &electorate, &redundancy);
         summary.extend(farthest.and_then(|farthest| farthest.warning(config)));
         // Scripts parse the output of `ccs_tool explain`, so it has nothing but the summary.
         Answer::text(if dialect.is_classic() { summary } else { full_text(&parsed, &summary) })
@@ -81,15 +88,30 @@ pub(crate) fn run(
 /// Surrounds the summary with the paragraphs that only `cman config explain` prints.
 fn full_text(parsed: &Parsed, summary: &str) -> String {
     let timeline = explain_fencing::timeline(parsed).unwrap_or_default();
-    let mut text = format!("{}{timeline}\n{summary}", tolerance::summary(parsed));
-    for paragraph in pause_risk::explanation(parsed) {
-        text.push_str(&format!("\n{paragraph}\n"));
-    }
-    text
+    format!("{}{timeline}\n{summary}", tolerance::summary(parsed))
 }
 
-/// What the cluster survives in general.
-fn summary(parsed: &Parsed, electorate: &Electorate, redundancy: &Redundancy) -> String {
+/// The nodes whose watchdog does not count as fencing. Only the nodes themselves know that, so
+/// without a running cluster, this machine stands for all of them.
+fn unguarded_nodes(cluster: &Cluster, parsed: &Parsed, is_running: bool) -> NodeSet {
+    match &parsed.config.guard {
+        Some(_) if is_running => cluster.unguarded_members(),
+        Some(guard) if guard.evidence == Evidence::Required && virtual_machine::is_detected() => {
+            parsed.config.working_nodes().map(|node| node.id).collect()
+        }
+        _ => NodeSet::new(),
+    }
+}
+
+/// What the cluster survives in general. `parsed` is `configured` without the guard if there are
+/// `unguarded` nodes.
+fn summary(
+    parsed: &Parsed,
+    configured: &Parsed,
+    unguarded: &NodeSet,
+    electorate: &Electorate,
+    redundancy: &Redundancy,
+) -> String {
     let config = &parsed.config;
     let needed = electorate.votes(&electorate.present).needed;
     let all_nodes: NodeSet = config.nodes.iter().map(|node| node.id).collect();
@@ -117,9 +139,14 @@ fn summary(parsed: &Parsed, electorate: &Electorate, redundancy: &Redundancy) ->
     text.push_str(&explain_quorum::lines(parsed, electorate, redundancy));
     if let Some(guard) = &config.guard {
         text.push_str(&format!("Guard:      {}\n", watchdog_fencing(parsed, guard)));
+    } else if !unguarded.is_empty() {
+        text.push_str(&format!(
+            "Guard:      the watchdog does not count as fencing for {}; see cman-watchdog(7)\n",
+            names(config, unguarded)
+        ));
     }
     text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
-    text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
+    text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(configured)));
     text.push_str(&format!("Alerts:     {}\n", alerts(config)));
     text
 }
@@ -273,7 +300,10 @@ mod tests {
         let question = Question::new(parsed, &args, electorate, redundancy).unwrap().unwrap();
         let json = as_json("", parsed, electorate, redundancy, Some(&question), None);
         let answer = question.text(&parsed.config, electorate);
-        (summary(parsed, electorate, redundancy) + &answer, crate::ui::json::value(json))
+        (
+            summary(parsed, parsed, &NodeSet::new(), electorate, redundancy) + &answer,
+            crate::ui::json::value(json),
+        )
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! | [`unknown_names`] | mistyped elements and attributes |
 //! | [`shell_programs`] | the programs that such a command runs |
 //! | [`obeyed_files`] | files that root runs or trusts, and that another user can change |
+//! | [`unsafe_changes`] | changes that are refused, because they are unsafe or have no effect |
 //! | [`edit`] | changes the configuration in an editor, or replaces it with a newer version |
 //! | [`apply`] | makes the configuration match a file |
 //! | [`level`] | the constant answer of `cman config level` |
@@ -23,7 +24,6 @@
 //! | [`explain_fencing`] | when nodes are fenced or reset |
 //! | [`failover_times`] | how long the stages of a failover take |
 //! | [`tolerance`], [`watchdog_timeout`] | which interruptions do no harm, and what that costs |
-//! | [`pause_risk`] | the warning that a watchdog cannot fence a paused virtual machine |
 //! | [`files`], [`node_names`] | the files and the nodes that commands name |
 
 pub(crate) mod apply;
@@ -45,7 +45,6 @@ pub(crate) mod node_addresses;
 pub(crate) mod node_names;
 pub(crate) mod obeyed_files;
 pub(crate) mod options;
-pub(crate) mod pause_risk;
 pub(crate) mod query;
 pub(crate) mod shell_commands;
 mod shell_programs;
@@ -53,5 +52,6 @@ pub(crate) mod show;
 mod survival;
 pub(crate) mod tolerance;
 mod unknown_names;
+mod unsafe_changes;
 pub(crate) mod watchdog_timeout;
 pub(crate) mod wrong_options;

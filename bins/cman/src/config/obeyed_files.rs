@@ -1,14 +1,15 @@
-//! Warns of files that root *obeys*, and that another user can change. Root obeys the programs that
+//! Finds files that root *obeys*, and that another user can change. Root obeys the programs that
 //! cman runs for it, and the files from which cman takes its settings and its state. Whoever can
 //! change such a file can gain root's privileges.
 //!
-//! These are only warnings, because a cluster that has such a file must keep running. Only the
-//! files of this node are examined.
+//! A change that names such a file is refused. A cluster that has one already must keep running, so
+//! it only gets a warning. Only the files of this node are examined.
 
 use super::shell_programs::programs_in;
 use crate::{cluster::options::HOOK_DIRECTORIES, fencing::agent};
 use cman_config::{KEY_FILE, Parsed, Step};
 use cman_io::trusted_path;
+use cman_tool_support::Failure;
 use std::{
     collections::BTreeSet,
     fs,
@@ -24,6 +25,7 @@ const FIXED_PATHS: [&str; 4] = [
 ];
 /// The directories from which cman reads its own state.
 const OWN_DIRECTORIES: [&str; 2] = ["/run/cman", "/var/lib/cman"];
+const REMEDY: &str = "let only root write to it and to the directories above it";
 /// The options of fence agents that name a command.
 const SCRIPT_OPTIONS: [&str; 2] = ["password_script", "passwd_script"];
 
@@ -43,14 +45,17 @@ impl Use {
         Self { role: role.to_owned(), path: path.into(), command: None }
     }
 
-    fn warning(&self) -> Option<String> {
+    fn problem(&self) -> Option<String> {
         let exposure = trusted_path::exposure(&self.path)?;
+        let Self { role, path, .. } = self;
         Some(format!(
-            "warning: users other than root can change {} ({}), because {exposure}\n  help: root \
-             obeys this file, so let only root write to it and to the directories above it",
-            self.path.display(),
-            self.role
+            "users other than root can change {} ({role}), because {exposure}",
+            path.display()
         ))
+    }
+
+    fn warning(&self) -> Option<String> {
+        Some(format!("warning: {}\n  help: root obeys this file, so {REMEDY}", self.problem()?))
     }
 }
 
@@ -79,11 +84,17 @@ pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> 
     uses.iter().filter_map(Use::warning).chain(foreign_links(parsed)).collect()
 }
 
-/// The warnings about the files that a change of the configuration names for the first time.
-pub(crate) fn warnings_of_change(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
-    let uses = |bytes| cman_config::parse("", bytes).map(|parsed| named_in(&parsed));
-    let known = old.and_then(|old| uses(old).ok()).unwrap_or_default();
-    uses(new).unwrap_or_default().difference(&known).filter_map(Use::warning).collect()
+/// Fails if another user can change a file that a change of the configuration names for the first
+/// time.
+pub(super) fn refuse_new_exposures(before: Option<&Parsed>, after: &Parsed) -> Result<(), Failure> {
+    let known = before.map(named_in).unwrap_or_default();
+    match named_in(after).difference(&known).find_map(Use::problem) {
+        Some(problem) => Err(Failure::new(
+            format!("This is refused: {problem}."),
+            format!("Nothing was changed. Root obeys this file, so {REMEDY}."),
+        )),
+        None => Ok(()),
+    }
 }
 
 /// The warning about one file, if it needs one.

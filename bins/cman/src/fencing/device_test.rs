@@ -6,15 +6,16 @@
 
 use super::{
     agent_runs::AgentRunner,
-    claim,
+    claim, options_file,
     report::{Report, StepReport},
     request::Request,
     signals::{self, Signals},
     target::{self, NO_METHOD, Prefer, Target},
 };
 use crate::ui::{deadline::Deadline, json::Schema, messages::Messages, progress::Progress};
-use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed, is_storage_agent};
-use cman_replicated::fencing::{FencingStatus, Standing};
+use cman_client::ipc::problems::{Problem, ProblemCode};
+use cman_config::{Evidence, FenceDevice, GUARD_AGENT, NodeConfig, Parsed, is_storage_agent};
+use cman_replicated::fencing::{FencingStatus, NodeFencing, Standing};
 use cman_tool_support::{Failure, background_log};
 use serde::Serialize;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub(crate) struct Tested {
     pub(crate) working: Vec<String>,
     /// A sentence for each node whose test has failed.
     pub(crate) problems: Vec<String>,
+    /// A sentence for each node whose watchdog is armed, but does not count as fencing.
+    pub(crate) unproven: Vec<String>,
     /// A line for each answer of a device.
     pub(crate) text: String,
     reports: Vec<Report>,
@@ -42,13 +45,20 @@ struct TestedJson<'a> {
     schema: Schema,
     works: bool,
     problems: &'a [String],
+    unproven: &'a [String],
     tests: &'a [Report],
 }
 
 impl Tested {
     pub(crate) fn json(&self) -> impl Serialize {
         let works = self.problems.is_empty();
-        TestedJson { schema: Schema, works, problems: &self.problems, tests: &self.reports }
+        TestedJson {
+            schema: Schema,
+            works,
+            problems: &self.problems,
+            unproven: &self.unproven,
+            tests: &self.reports,
+        }
     }
 }
 
@@ -67,13 +77,41 @@ pub(crate) fn devices(request: &Request, names: &[String]) -> Result<Tested, Fai
     ask(request, &parsed, &nodes, None)
 }
 
-/// Tests a device that has just been added to a node.
+/// Tests a device before it is added. Returns `None` for a device that fences at the storage, which
+/// can be tested only after the node has used it to register with the disks.
+pub(crate) fn before_adding(
+    request: &Request,
+    proposed: &Parsed,
+    name: &str,
+    device: &str,
+) -> Result<Option<Tested>, Failure> {
+    let node = target::node(&proposed.config, name, Prefer::Name)?;
+    match proposed.fencing.devices(node.id).find(|found| found.name() == device) {
+        Some(found) if !found.has_storage_agent() => {
+            new_device(request, proposed, name, device).map(Some)
+        }
+        Some(found) if options_file::merged(found).disks().is_empty() => Err(Failure::new(
+            format!(
+                "{} needs `devices`, or cman cannot tell whether it has fenced a node.",
+                found.agent()
+            ),
+            "Nothing was changed. List all shared disks, as in `devices=/dev/mapper/data`.",
+        )),
+        _ => Ok(None),
+    }
+}
+
+/// Tests a new device of a node in the configuration `parsed`, which need not be in force.
 ///
 /// A device that fences at the storage reports the node as off until the node has *unfenced*
 /// itself, which means that it has registered with the disks. So the test is repeated for a while
 /// if it gets that answer.
-pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<Tested, Failure> {
-    let parsed = target::read(request)?;
+pub(crate) fn new_device(
+    request: &Request,
+    parsed: &Parsed,
+    name: &str,
+    device: &str,
+) -> Result<Tested, Failure> {
     let node = target::node(&parsed.config, name, Prefer::Name)?;
     let is_meant = |found: &FenceDevice| found.name() == device;
     let mut devices = parsed.fencing.devices(node.id);
@@ -84,7 +122,7 @@ pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<
         let is_off = !tested.problems.is_empty() && steps.any(|step| step.state == Some("off"));
         !(is_storage && is_off)
     };
-    let test = || ask(request, &parsed, &[node], Some(&is_meant));
+    let test = || ask(request, parsed, &[node], Some(&is_meant));
     Deadline::after(Some(UNFENCING_TIMEOUT)).poll(UNFENCING_INTERVAL, test, is_final)
 }
 
@@ -94,23 +132,38 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
     let parsed = target::read(request)?;
     let mut daemon = claim::connect(&request.run_dir)?;
 
+    let needs_evidence =
+        parsed.config.guard.as_ref().is_some_and(|guard| guard.evidence != Evidence::Waived);
     let progress = Progress::new(request.json);
     progress.set_message("Waiting until the guard of each node holds its watchdog");
-    let are_armed = |status: &FencingStatus| {
+    let read = || {
+        let mut alarms = daemon.diagnosis()?.problems;
+        alarms.retain(|alarm| alarm.code == ProblemCode::WatchdogUnproven);
+        Ok::<_, Failure>((daemon.fencing_status()?, alarms))
+    };
+    let are_armed = |(status, unproven): &(FencingStatus, Vec<Problem>)| {
         let members = parsed.config.working_nodes().filter_map(|node| status.of(node.id));
         let mut members = members.filter(|member| member.standing == Standing::Member);
-        // `guard_ms`, the time within which a guard stops its node, is set only while it is armed.
-        status.is_synced && members.all(|member| member.guard_ms.is_some())
+        // `guard_ms`, the time within which a guard stops its node, is set only while its watchdog
+        // counts. An alarm can be left from earlier settings, but not if these ask for no evidence.
+        let is_armed = |member: &NodeFencing| {
+            member.guard_ms.is_some()
+                || (needs_evidence && unproven.iter().any(|alarm| alarm.node == Some(member.node)))
+        };
+        status.is_synced && members.all(is_armed)
     };
-    let status = deadline.poll(GUARD_POLL_INTERVAL, || daemon.fencing_status(), are_armed)?;
+    let (status, alarms) = deadline.poll(GUARD_POLL_INTERVAL, read, are_armed)?;
     drop(progress);
 
     let mut armed = Vec::new();
+    let mut unproven = Vec::new();
     let mut problems = Vec::new();
     for node in parsed.config.working_nodes() {
         let name = &node.name;
+        let alarm = alarms.iter().find(|alarm| alarm.node == Some(node.id));
         match status.of(node.id).filter(|state| state.standing == Standing::Member) {
             Some(member) if member.guard_ms.is_some() => armed.push(node),
+            Some(_) if alarm.is_some() => unproven.extend(alarm.map(|alarm| (name, alarm))),
             Some(_) => problems.push(format!(
                 "The guard of {name} holds no watchdog, or one that has failed its test: \
                  `journalctl -u cman-guard` there says why."
@@ -121,6 +174,15 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
 
     let mut tested = ask(request, &parsed, &armed, Some(&|device| device.agent() == GUARD_AGENT))?;
     tested.problems.extend(problems);
+    for (name, alarm) in unproven {
+        // The alarms of other nodes begin with their name already.
+        let text = alarm.text.trim_start_matches(&format!("on {name}: "));
+        tested.unproven.push(format!("On {name}, {text}."));
+        tested.working.push(name.clone());
+    }
+    tested
+        .working
+        .sort_by_key(|name| parsed.config.nodes.iter().position(|node| node.name == *name));
     Ok(tested)
 }
 

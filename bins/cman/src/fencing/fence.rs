@@ -11,6 +11,8 @@ use crate::fencing::{
     agent::{CHECK_INTERVAL, Moment, Outcome, Supervisor},
     agent_runs::{AgentRunner, describe},
     claim::Claim,
+    coverage::{self, Coverage},
+    doubts::{Doubts, MethodId},
     plan::{self, Step},
     record::Fencing,
     report::StepReport,
@@ -87,12 +89,25 @@ impl<'a> AgentRunner<'a> {
                     continue;
                 }
             };
+            if let Some(doubt) = self.doubt_about(method) {
+                self.warn(format!("Method {} does not count: {doubt}.", method.name));
+                self.report.doubt = Some(format!("method {} does not count: {doubt}", method.name));
+                continue;
+            }
             let steps = self.steps(devices, &mut defaults);
             if self.try_method(method, &steps, claim)? {
                 return Ok(method);
             }
         }
         Err(self.not_fenced())
+    }
+
+    /// Why a success of this method would not show that the node has stopped writing (FR-23).
+    pub(super) fn doubt_about(&self, method: &FenceMethod) -> Option<String> {
+        if let Some(Coverage::Incomplete(gap)) = coverage::of(self.target, method) {
+            return Some(gap);
+        }
+        Doubts::read(&self.request.run_dir).about(MethodId::of(self.target, method)).cloned()
     }
 
     /// Shows how the node would be fenced. Only descriptions are requested from agents.
@@ -102,6 +117,10 @@ impl<'a> AgentRunner<'a> {
         for method in target.methods()? {
             self.report.text.push_str(&format!("method {}:\n", method.name));
             let Some(devices) = self.devices(method) else { continue };
+            if let Some(doubt) = self.doubt_about(method) {
+                self.warn(format!("Method {} does not count: {doubt}.", method.name));
+                continue;
+            }
             for step in self.steps(devices, &mut defaults) {
                 self.plan(planned(method, &step));
             }

@@ -11,6 +11,8 @@ use crate::{
         agent::{Moment, Supervisor, is_installed},
         agent_runs::AgentRunner,
         claim::{self, Claim},
+        coverage::{self, Coverage},
+        doubts::{Doubts, MethodId},
         job_thread::JobThread,
         report::Report,
         request::Request,
@@ -23,8 +25,8 @@ use crate::{
     ui::messages::Messages,
 };
 use cman_client::ipc::fencing::CheckResult;
-use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
-use cman_io::lease_page::LeaseReader;
+use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, Parsed};
+use cman_io::{lease_page::LeaseReader, lock::Lock};
 use cman_quorum::ResetWait;
 use cman_replicated::fencing::{
     Decision, FencingStatus, NodeFencing, Standing, automatic::JobOutcome,
@@ -60,6 +62,8 @@ pub(crate) struct Jobs<'a> {
     pub(crate) own: NodeId,
     /// The configuration in force.
     pub(crate) parsed: Arc<Parsed>,
+    /// The methods that must not count, which the checks of the devices keep up to date.
+    pub(crate) doubts: Arc<Lock<Doubts>>,
 }
 
 impl Jobs<'_> {
@@ -145,8 +149,7 @@ impl Jobs<'_> {
             let mut supervisor = self.supervisor_while(|status| {
                 decision.may_begin(status).is_ok() && !is_reached.load(Ordering::Relaxed)
             });
-            let must_be_on = || false;
-            let problem = self.problem_of(&target, method, &mut supervisor, must_be_on);
+            let problem = self.problem_of(&target, method, &mut supervisor, |_| false);
             is_reached.fetch_or(problem.is_none(), Ordering::Relaxed);
             problem
         };
@@ -171,21 +174,24 @@ impl Jobs<'_> {
     }
 
     /// Asks the devices of a method, and returns why the method would fail. `must_be_on` says
-    /// whether the node is known to be running, so that a device must not report it as off.
+    /// whether the node is known to be running, so that a device must not report it as off. Such an
+    /// answer makes the method unreliable, until all its devices report the node as on (FR-23).
     fn problem_of(
         &self,
         target: &Target,
         method: &FenceMethod,
         supervisor: &mut dyn Supervisor,
-        must_be_on: impl Fn() -> bool,
+        must_be_on: impl Fn(&FenceDevice) -> bool,
     ) -> Option<String> {
         let devices = match &method.devices {
             Ok(devices) => devices,
             Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
         };
 
+        let id = MethodId::of(target, method);
         let mut runner = self.runner(target, SILENT);
-        devices.iter().find_map(|device| {
+        let mut is_confirmed = false;
+        let problem = devices.iter().find_map(|device| {
             let name = device.name();
             let agent = device.agent();
             if !is_installed(agent) {
@@ -198,15 +204,38 @@ impl Jobs<'_> {
 
             match runner.ask(Some(&method.name), device, supervisor) {
                 Answer::Failed => Some(runner.report.problems()),
-                Answer::Off if must_be_on() => {
+                Answer::Off if must_be_on(device) => {
+                    let lie = format!("{name} has reported it as off while it was running");
+                    self.doubts.lock().raise(self.own, id, lie);
                     Some(format!("{name} reports it as off, but it runs"))
+                }
+                Answer::On if !device.has_storage_agent() => {
+                    is_confirmed = true;
+                    None
                 }
                 // This is a problem only in a routine check. If the node is lost, the agent is
                 // worth a try even without its metadata.
-                Answer::Undescribed if must_be_on() => Some(format!("`{agent} -o metadata` fails")),
+                Answer::Undescribed if must_be_on(device) => {
+                    Some(format!("`{agent} -o metadata` fails"))
+                }
                 _ => None,
             }
-        })
+        });
+        if problem.is_none() && is_confirmed {
+            self.doubts.lock().dispel(id);
+        }
+        problem
+    }
+
+    /// Checks whether a method with reservations covers the shared disks, and records the result.
+    fn check_coverage(&self, target: &Target, method: &FenceMethod) {
+        let id = MethodId::of(target, method);
+        match coverage::of(target, method) {
+            Some(Coverage::Complete) => self.doubts.lock().dispel(id),
+            Some(Coverage::Unknown) => self.doubts.lock().withdraw(self.own, id),
+            Some(Coverage::Incomplete(gap)) => self.doubts.lock().raise(self.own, id, gap),
+            None => {}
+        }
     }
 
     /// Checks whether this node could fence the others (FR-12). Returns `None` if the check had to
@@ -221,6 +250,14 @@ impl Jobs<'_> {
         let mut supervisor = self.supervisor_while_idle();
         let mut impairment = None;
         let mut has_reserved = false;
+
+        // Some disks exist only on the node that is using them, so this node examines its own
+        // methods for the others.
+        let own = self.target(self.own)?;
+        for method in own.methods().unwrap_or_default() {
+            self.check_coverage(&own, method);
+        }
+
         let others = config.nodes.iter().filter(|node| node.id != self.own);
         for target in others.filter_map(|node| self.target(node.id)) {
             let mut first_problem = None;
@@ -231,6 +268,11 @@ impl Jobs<'_> {
                         // The query may have failed only because the supervisor has ended it.
                         supervisor.check(Moment::During).ok()?;
                         first_problem.get_or_insert(problem);
+                    }
+                    // The daemon raises its own alarm for a watchdog that does not count.
+                    None if !method.works_without_quorum() => {
+                        let state = self.member_state(target.node.id);
+                        has_working_method |= state.is_some_and(|state| state.guard_ms.is_some());
                     }
                     None => has_working_method = true,
                 }
@@ -262,7 +304,13 @@ impl Jobs<'_> {
         has_reserved: &mut bool,
     ) -> Option<String> {
         let mut find_problem = || {
-            self.problem_of(target, method, supervisor, || self.must_be_on(target.node.id))
+            self.check_coverage(target, method);
+            let doubt = || {
+                let doubt = self.doubts.lock().about(MethodId::of(target, method))?.clone();
+                Some(format!("method {} does not count: {doubt}", method.name))
+            };
+            self.problem_of(target, method, supervisor, |device| self.must_be_on(target, device))
+                .or_else(doubt)
                 .or_else(|| self.reservation_problem(method, supervisor, has_reserved))
         };
         let _first_problem = find_problem()?;
@@ -278,13 +326,25 @@ impl Jobs<'_> {
         status.of(node).copied().filter(|state| state.standing == Standing::Member)
     }
 
-    /// Whether working devices would certainly report this node as on. That is not so for a member
-    /// that has just been fenced or has long been silent, nor for a node that unfences itself when
-    /// it starts, because its storage reports it as off until then.
-    fn must_be_on(&self, node: NodeId) -> bool {
-        self.member_state(node).is_some_and(|state| !state.is_fenced_member)
-            && !self.parsed.fencing.is_unfenced_at_start(node)
-            && !claim::is_late(&self.request.run_dir, node)
+    /// Whether a working device would certainly report the node as on. That is not so for a member
+    /// that has just been fenced, nor for a device with which the node unfences itself, because it
+    /// reports the node as off until then.
+    fn must_be_on(&self, target: &Target, device: &FenceDevice) -> bool {
+        let unfencing = target.unfence_devices().unwrap_or_default();
+        let is_at_storage = device.has_storage_agent()
+            || unfencing.iter().any(|unfences| unfences.name() == device.name());
+        let is_member = || {
+            self.member_state(target.node.id)
+                .is_some_and(|state| !state.is_fenced_member && !state.is_claimed)
+        };
+
+        // A node that has just lost its power stays a member for a while. So all members have to
+        // answer a message, which shows that the node was running after the device had answered.
+        !is_at_storage
+            && is_member()
+            && !claim::is_late(&self.request.run_dir, target.node.id)
+            && roll_call::confirmed_epoch(&self.request.run_dir).is_some()
+            && is_member()
     }
 
     /// Why the disks of a method would not keep a fenced node out. A missing reservation is created

@@ -22,14 +22,18 @@
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | when a fencing by SCSI reservations counts |
 //! | `reservations`, [`reservation_output`] | reads and changes the reservation of a disk |
+//! | `coverage` | whether reservations cover the disks of the services |
+//! | [`doubts`] | the methods that checks have shown to be unreliable |
 //! | `roll_call` | shows that the other members have not gone on without this node |
 //! | [`report`] | the result of a request |
 
 pub(crate) mod agent;
 mod agent_runs;
 mod claim;
+mod coverage;
 mod description;
 pub(crate) mod device_test;
+pub(crate) mod doubts;
 mod fence;
 pub(crate) mod job_thread;
 pub(crate) mod jobs;

@@ -24,6 +24,9 @@ pub(crate) struct Step<'c> {
 /// supplies that restart one after the other would never lose power. A device whose action is
 /// `off`, such as a switch of a storage network, is not switched on again.
 ///
+/// A hypervisor only ever switches its machine off. It reports a machine that it has saved as off,
+/// and a start would resume that machine with its disks still mounted (FR-24).
+///
 /// `default_action` returns the default action of a device's agent, or `None` if that is unknown.
 pub(crate) fn steps(
     devices: &[FenceDevice],
@@ -35,13 +38,21 @@ pub(crate) fn steps(
         delay: device.delay(),
         must_succeed: true,
     };
-    if let [device] = devices {
+    if let [device] = devices
+        && !device.has_hypervisor_agent()
+    {
         return vec![step(device, device.action())];
     }
 
     let mut off = Vec::new();
     let mut on = Vec::new();
     for device in devices {
+        if device.has_hypervisor_agent() {
+            if device.stops_node() {
+                off.push(step(device, Some("off")));
+            }
+            continue;
+        }
         let action = device.action().map(str::to_owned).or_else(|| default_action(device));
         let action = action.as_deref();
         // `reboot` is split into two steps. An unknown default action counts as `off`.
@@ -72,7 +83,8 @@ mod tests {
         let used: String = method.split(' ').map(device).collect();
         let defined = ["a", "b", "c"]
             .map(|name| format!("<fencedevice name='{name}' agent='agent_{name}'/>"))
-            .concat();
+            .concat()
+            + "<fencedevice name='host' agent='/usr/sbin/fence_virsh'/>";
         let text = format!(
             "<cluster name='a' config_version='1'><clusternodes><clusternode name='n1' nodeid='1'>\
              <fence><method>{used}</method></fence></clusternode></clusternodes>\
@@ -103,6 +115,14 @@ mod tests {
     fn a_single_device_performs_the_configured_action() {
         assert_eq!(actions("a", &[]), ["a:-"]);
         assert_eq!(actions("a=reboot", &[]), ["a:reboot"]);
+    }
+
+    /// FR-24
+    #[test]
+    fn a_hypervisor_never_starts_its_machine() {
+        for method in ["host", "host=reboot", "host=off host=on"] {
+            assert_eq!(actions(method, &[]), ["host:off"], "{method}");
+        }
     }
 
     #[test]

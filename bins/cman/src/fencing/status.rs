@@ -6,6 +6,7 @@
 use crate::fencing::{
     agent::{Outcome, Supervisor, allow_always, is_installed, knows_metadata, missing},
     agent_runs::{AgentRunner, STATUS_OFF, describe},
+    coverage::{self, Coverage},
     report::StepReport,
     request::Origin,
 };
@@ -43,6 +44,10 @@ impl AgentRunner<'_> {
                 has_failed = true;
                 continue;
             };
+            if let Some(Coverage::Incomplete(gap)) = coverage::of(target, method) {
+                self.warn(format!("Method {} does not count: {gap}.", method.name));
+                has_failed = true;
+            }
             for device in devices {
                 if !queried.iter().any(|other| is_same(other, device)) {
                     queried.push(device);
@@ -106,7 +111,7 @@ impl AgentRunner<'_> {
                 let name = &self.target.node.name;
                 let is_member = self.state().is_some_and(|node| node.standing == Standing::Member);
                 let problem = if is_member {
-                    format!("{name} has no guard, or its watchdog has failed its test")
+                    format!("{name} has no guard, or its watchdog does not count as fencing")
                 } else {
                     format!("{name} is absent, and it is not known whether its watchdog is armed")
                 };

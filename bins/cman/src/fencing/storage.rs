@@ -19,12 +19,9 @@ use super::{
     status::{Answer, SILENT},
     target::Target,
 };
-use cman_config::{FenceDevice, FenceOption};
+use cman_config::{DISKS_OPTION, FenceDevice, FenceOption};
 use cman_failover_plan::AGENT_TIME_LIMIT;
 use cman_tool_support::Failure;
-
-/// The option that lists the disks.
-const DISKS_OPTION: &str = "devices";
 
 /// The agents compare keys as text with what the tools print: hexadecimal, in lower case, and
 /// without a prefix. They would register a key in another form, but never find and remove it.
@@ -33,13 +30,6 @@ pub(super) fn value_for_agent(device: &FenceDevice, option: &FenceOption) -> Str
         Some(key) => format!("{key:x}"),
         None => option.value.clone(),
     }
-}
-
-/// The disks of a storage agent, if the configuration lists them.
-fn disks(device: &FenceDevice) -> Vec<&str> {
-    let lists = device.options().filter(|option| option.name == DISKS_OPTION);
-    let disks = lists.flat_map(|list| list.value.split([',', ' ', '\t']));
-    disks.filter(|disk| device.has_storage_agent() && !disk.is_empty()).collect()
 }
 
 /// The key by which a storage agent knows a node. `None` if the configuration gives none, and the
@@ -57,7 +47,7 @@ fn keys_for_disk(node: &Target, disk: &str) -> Vec<u64> {
     let fencing = methods.iter().flat_map(|method| method.devices.iter().flatten());
     let devices = node.unfence_devices().unwrap_or_default().iter().chain(fencing);
     let devices = devices.map(options_file::merged);
-    let devices = devices.filter(|device| disks(device).contains(&disk));
+    let devices = devices.filter(|device| device.disks().contains(&disk));
     devices.filter_map(|device| key_of(&device)).collect()
 }
 
@@ -106,15 +96,6 @@ impl<'a> AgentRunner<'a> {
         for disk in &disks {
             self.require_victim_locked_out(disk, supervisor)?;
         }
-        if disks.is_empty() {
-            // `fence_scsi` has chosen the disks itself. This node's key at least shows that the
-            // array has not forgotten everything in the meantime.
-            if let Some(own) = &own {
-                self.require_own_key(own, supervisor)?;
-            }
-            let name = device.name();
-            self.warn(format!("{name} lists no `devices`, so its reservations are not checked."));
-        }
         Ok(outcome)
     }
 
@@ -146,7 +127,7 @@ impl<'a> AgentRunner<'a> {
     {
         let time_limit = self.request.timeout.unwrap_or(AGENT_TIME_LIMIT);
         let disk = |path| Disk { path, device, signals: self.signals, time_limit };
-        disks(device).into_iter().map(disk).collect()
+        device.disks().into_iter().map(disk).collect()
     }
 
     /// Reserves the disk and removes the victim's key, in the cases in which the agent would do
@@ -201,7 +182,7 @@ impl<'a> AgentRunner<'a> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
-        let disks = disks(device);
+        let disks = device.disks();
         if disks.len() < 2 {
             return self.ask(None, device, supervisor);
         }
@@ -302,10 +283,10 @@ mod tests {
     #[test]
     fn each_disk_of_a_storage_agent_is_found() {
         let list = r#"devices="/dev/a, /dev/b /dev/c""#;
-        assert_eq!(disks(&device("fence_mpath", list)), ["/dev/a", "/dev/b", "/dev/c"]);
+        assert_eq!(device("fence_mpath", list).disks(), ["/dev/a", "/dev/b", "/dev/c"]);
         let one_disk = device("fence_mpath", list).with_option(DISKS_OPTION, "/dev/b");
-        assert_eq!(disks(&one_disk), ["/dev/b"]);
+        assert_eq!(one_disk.disks(), ["/dev/b"]);
         // This agent has the same option, but does not use reservations.
-        assert!(disks(&device("fence_sbd", list)).is_empty());
+        assert!(device("fence_sbd", list).disks().is_empty());
     }
 }

@@ -5,7 +5,8 @@ use crate::fencing::{
     request::{Action, Request},
 };
 use cman_config::{
-    CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
+    CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed,
+    ServiceConfig, Uses,
 };
 use cman_io::regular_file;
 use cman_tool_support::Failure;
@@ -21,6 +22,8 @@ pub(crate) struct Target {
     pub(crate) node: NodeConfig,
     /// Whether the cluster has `two_node`, whose nodes fence without quorum.
     pub(crate) is_two_node: bool,
+    /// The services with fencing that may run on the node.
+    pub(super) fenced_services: Vec<ServiceConfig>,
     methods: Vec<FenceMethod>,
     /// The devices that give the node its access back, or the reason why they cannot be used.
     unfence: Uses,
@@ -63,7 +66,15 @@ impl Target {
         let fencing = parsed.fencing.of(node.id);
         let methods = fencing.map_or_else(Vec::new, |fencing| fencing.methods.clone());
         let unfence = fencing.map_or_else(|| Ok(Vec::new()), |fencing| fencing.unfence.clone());
-        Self { node: node.clone(), is_two_node: parsed.config.two_node, methods, unfence }
+        let services = parsed.config.services.iter();
+        let fenced = services.filter(|service| service.fencing && service.is_meant_for(node));
+        Self {
+            node: node.clone(),
+            is_two_node: parsed.config.two_node,
+            fenced_services: fenced.cloned().collect(),
+            methods,
+            unfence,
+        }
     }
 
     /// Keeps only the methods that have a device which `is_meant` accepts.

@@ -143,18 +143,6 @@ impl Description {
     pub(super) fn add_to(&self, answer: Answer) -> Answer {
         answer.with_fields(UnitsJson { units: self.units(), remarks: self.remarks() })
     }
-
-    /// Warnings for units that are taken out of a service. While a unit belongs to a service, only
-    /// cman can start it. That ends now, so those units that are enabled will start at boot.
-    pub(super) fn after_removing(&self) -> Vec<String> {
-        let clause = |line: &Line| match line {
-            Line::Enabled(unit) => Some(format!(
-                "{unit} will start at the next boot; `systemctl disable` prevents that"
-            )),
-            _ => None,
-        };
-        self.sentences(None, |lines| lines.iter().filter_map(clause).collect())
-    }
 }
 
 #[cfg(test)]
@@ -181,10 +169,6 @@ mod tests {
                  does not answer.",
             ]
         );
-
-        let warning =
-            "On n1, n2: db.service will start at the next boot; `systemctl disable` prevents that.";
-        assert_eq!(description.after_removing(), [warning]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub(crate) mod agent_option;
 mod check_trial;
 mod composition;
 mod copies;
+mod data_safety;
 mod drain;
 mod free_address;
 mod inquiry;
@@ -31,6 +32,7 @@ mod settings;
 mod show;
 pub(crate) mod step_options;
 mod trial;
+pub(crate) mod unblock;
 mod undo;
 mod waiting;
 
@@ -103,11 +105,14 @@ impl<'a> Services<'a> {
     pub(crate) fn remove(&self, name: &str) -> Result<Answer, Failure> {
         let before = self.configuration();
         let mut answer = self.take_down(name, |file| cman_edit::remove_service(file, name))?;
+        // An operator may unblock the units next, which is possible once the keepers have followed.
+        if let Ok(before) = &before {
+            let version = Question::Version(self.configuration()?.config_version);
+            self.ask_keepers(find(before, name)?, before, &version)?;
+            self.describe(before, name)?;
+        }
         answer.text = format!("Service {name} has been stopped and removed.\n").into_bytes();
-        // The keepers answer only after they let others start the units again, so this also waits
-        // for that.
-        let kept_steps = [];
-        answer.messages.extend(self.unblocked(&before?, name, &kept_steps)?);
+        answer.messages.extend(still_blocked(find(&before?, name)?, &[]));
         Ok(answer)
     }
 
@@ -136,35 +141,9 @@ impl<'a> Services<'a> {
         inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
     }
 
-    /// Returns warnings about the systemd units that a change has taken out of a service. While a
-    /// unit belongs to a service, the keepers block all other ways of starting it. Afterwards it
-    /// may start at boot again. `kept` are the steps that the service still has.
-    fn unblocked(
-        &self,
-        before: &Config,
-        name: &str,
-        kept: &[Step],
-    ) -> Result<Vec<String>, Failure> {
-        let gone = find(before, name)?.steps.iter().filter(|step| !kept.contains(step));
-        let mut messages = Vec::new();
-        for unit in gone.filter_map(Step::unit) {
-            let description = self.describe_unit(before, name, Some(unit.to_owned()))?;
-            messages.extend(description.after_removing());
-        }
-        Ok(messages)
-    }
-
     /// Asks the keepers which systemd units make up a service on their nodes.
     fn describe(&self, config: &Config, name: &str) -> Result<Description, Failure> {
-        self.describe_unit(config, name, find(config, name).ok().and_then(ServiceConfig::unit))
-    }
-
-    fn describe_unit(
-        &self,
-        config: &Config,
-        name: &str,
-        unit: Option<String>,
-    ) -> Result<Description, Failure> {
+        let unit = find(config, name).ok().and_then(ServiceConfig::unit);
         let service = config.services.iter().find(|service| service.name == name);
         let (Some(service), Some(unit)) = (service, unit) else {
             return Ok(Description::default());
@@ -263,6 +242,43 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         Ok(self.wait(&mut daemon, names, goal)?.report(answer, names))
     }
+}
+
+/// Fails if all nodes say that they have no program with this name, so that a guard which is to
+/// protect it would protect nothing.
+pub(crate) fn refuse_unknown_program(
+    common: &Common,
+    config: &Config,
+    program: &str,
+) -> Result<(), Failure> {
+    // A path or a list is split into names only when the configuration is read.
+    if program.contains(|c: char| c.is_whitespace() || ",;/".contains(c)) {
+        return Ok(());
+    }
+    let nodes: Vec<_> = config.working_nodes().map(|node| node.id).collect();
+    let answers = inquiry::ask(common, &nodes, &Question::Process(program.to_owned()))?;
+    if nodes.iter().any(|&node| inquiry::obstacle(&answers, node).is_none()) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("No node has a program {}, so this would protect nothing.", shown(program)),
+        "Nothing was changed. Give the name that `ps -e` shows, and install or start the program first.",
+    ))
+}
+
+/// Says what becomes of the units that a change takes out of a service. `kept` are the steps that
+/// the service still has.
+fn still_blocked(before: &ServiceConfig, kept: &[Step]) -> Option<String> {
+    let gone = before.steps.iter().filter(|step| !kept.contains(step));
+    let units: Vec<_> = gone.filter_map(Step::unit).collect();
+    (!units.is_empty()).then(|| {
+        format!(
+            "No node can start {} now. To allow that on one node, run `cman service unblock {}` \
+             there.",
+            units.join(" or "),
+            units.join(" ")
+        )
+    })
 }
 
 fn find<'c>(config: &'c Config, name: &str) -> Result<&'c ServiceConfig, Failure> {

@@ -1,17 +1,20 @@
-//! The warnings for an operator whose command would stop a running service.
+//! The warnings and refusals for a command that would stop a running service.
 //!
-//! Each function returns the text that the operator has to confirm, or `None` if there is nothing
-//! to warn of. It also returns `None` if the daemon cannot be asked, because the command itself
-//! then reports that.
+//! A warning is a text that the operator has to confirm. There is neither a warning nor a refusal
+//! if the daemon cannot be asked, because the command itself then reports that.
 //!
 //! To *drain* a node is to move all services away from it. An *overlap* is a time in which a
 //! service ran on two nodes at once, which raises an alarm until the operator has checked the data.
 
 use crate::ui::Common;
 use cman_client::ipc::{
-    NodeStatus, diagnosis::Diagnosis, problems::ProblemCode, services::ServiceStatus,
+    NodeStatus,
+    diagnosis::Diagnosis,
+    problems::{Problem, ProblemCode},
+    services::ServiceStatus,
 };
 use cman_overview::{history::name, services};
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use cman_verdict::words::listed;
 use std::collections::BTreeMap;
@@ -43,18 +46,72 @@ pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
     ))
 }
 
-/// The warning before a service is stopped or moved, if it has run on two nodes at once.
-pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
-    let diagnosis = common.connect_admin().ok()?.diagnosis().ok()?;
-    let alarm = overlap_alarms(&diagnosis).remove(service)?;
-    Some(format!("{alarm}\nThis command stops {service}, and what it has in memory is then lost."))
+/// The alarms about the services whose only good data may be on their present node (OU-07, KP-49).
+fn tying_alarms(common: &Common) -> Vec<Problem> {
+    let diagnosis = common.connect_admin().and_then(|mut daemon| daemon.diagnosis());
+    let mut alarms = diagnosis.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+    alarms.retain(|alarm| alarm.code.ties_service_to_its_node());
+    alarms
 }
 
-/// The text of each alarm about an overlap, by the name of its service (OU-07).
-pub(crate) fn overlap_alarms(diagnosis: &Diagnosis) -> BTreeMap<String, String> {
+/// Fails if one of the alarms concerns this service, and the service is running.
+fn refuse(
+    common: &Common,
+    service: &str,
+    is_relevant: impl Fn(&Problem) -> bool,
+) -> Result<(), Failure> {
+    let mut alarms = tying_alarms(common).into_iter().filter(is_relevant);
+    let Some(alarm) = alarms.find(|alarm| alarm.service.as_deref() == Some(service)) else {
+        return Ok(());
+    };
+    if !holders(common).contains_key(service) {
+        return Ok(());
+    }
+    let advice = if alarm.code == ProblemCode::ServiceOverlap {
+        format!(
+            "Copy the data out of the running service, and then run `cman service clear {service}`."
+        )
+    } else {
+        "Correct that first: see wrong-instance in cman-alarms(7).".to_owned()
+    };
+    Err(Failure::new(
+        format!("This would lose the latest data of {service}: {}.", alarm.text),
+        format!("Nothing was changed. {advice}"),
+    ))
+}
+
+/// Fails if the only good copy of a service's data may be in the memory of its program.
+pub(crate) fn refuse_stop(common: &Common, service: &str) -> Result<(), Failure> {
+    refuse(common, service, |alarm| alarm.code == ProblemCode::ServiceOverlap)
+}
+
+/// Fails if another node would not have the latest data of a service.
+pub(crate) fn refuse_move(common: &Common, service: &str) -> Result<(), Failure> {
+    refuse(common, service, |_| true)
+}
+
+/// Like [`refuse_move`], for all services on the node with this name.
+pub(crate) fn refuse_drain(common: &Common, node: &str) -> Result<(), Failure> {
+    if tying_alarms(common).is_empty() {
+        return Ok(());
+    }
+    let mut on_node = holders(common).into_iter().filter(|(_, holder)| holder == node);
+    on_node.try_for_each(|(service, _)| refuse_move(common, &service))
+}
+
+/// The name of the node on which each service runs.
+fn holders(common: &Common) -> BTreeMap<String, String> {
+    let (services, nodes) = read(common).unwrap_or_default();
+    let holder =
+        |status: ServiceStatus| Some((status.name, name(status.node?, &nodes).to_string()));
+    services.into_iter().filter_map(holder).collect()
+}
+
+/// The text of each alarm that ties a service to its node, by the name of that service.
+pub(crate) fn tied_services(diagnosis: &Diagnosis) -> BTreeMap<String, String> {
     let mut alarms = BTreeMap::new();
     for problem in &diagnosis.problems {
-        if problem.code == ProblemCode::ServiceOverlap
+        if problem.code.ties_service_to_its_node()
             && let Some(service) = &problem.service
         {
             alarms.insert(service.clone(), format!("{}.", problem.text));

@@ -8,7 +8,7 @@
 use super::{
     Goal, Services, find,
     listing::{Snapshot, empty_answer},
-    outages::overlap_alarms,
+    outages::tied_services,
 };
 use crate::{
     config::{change, options::Files},
@@ -99,7 +99,7 @@ impl Services<'_> {
         snapshot: &Snapshot,
     ) -> Vec<Running<'c>> {
         let diagnosis = daemon.diagnosis().unwrap_or_default();
-        let overlaps = overlap_alarms(&diagnosis);
+        let overlaps = tied_services(&diagnosis);
 
         let mut running = Vec::new();
         for service in config.services.iter().filter(|service| service.enabled) {

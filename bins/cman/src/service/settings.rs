@@ -12,18 +12,18 @@
 //! If no daemon runs on this machine, they only check the options and edit the file.
 
 use super::{
-    Goal, Services, composition, find, free_address, listing::Snapshot, step_options, undo,
+    Goal, Services, composition, find, free_address, listing::Snapshot, step_options,
+    still_blocked, undo,
 };
 use crate::{
     config::{
-        change,
+        apply, change,
         wrong_options::{self, service_option},
     },
     ui::Answer,
 };
 use cman_config::{
-    Config, Parsed, ServiceConfig, Step,
-    combinations::FenceKind,
+    Config, ServiceConfig, Step,
     service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditError, EditableFile, Edited, NewService};
@@ -32,8 +32,15 @@ use cman_service::{Work, inquiry::Question};
 use cman_tool_support::Failure;
 use std::net::IpAddr;
 
+/// Asks the operator to confirm a danger.
+type Confirm<'a> = &'a dyn Fn(&str) -> Result<(), Failure>;
+
 impl Services<'_> {
-    pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
+    pub(crate) fn add(
+        &self,
+        service: &NewService<'_>,
+        confirm: Confirm<'_>,
+    ) -> Result<Answer, Failure> {
         let unset = [];
         refuse_unused(service, None, &unset)?;
         // An invalid configuration is reported by the change below.
@@ -49,7 +56,7 @@ impl Services<'_> {
             return self.add_again(&service, existing);
         }
 
-        let answer = match self.add_new(&service) {
+        let answer = match self.add_new(&service, confirm) {
             Ok(answer) => answer,
             Err(failure) => {
                 // A playbook may run the same command on all nodes at once. If another node was
@@ -61,15 +68,12 @@ impl Services<'_> {
             }
         };
 
-        let file = self.cluster.configuration()?.config;
-        let parsed = cman_config::parse(file.name(), file.bytes())?;
-        self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
         self.conclude_start(self.tell_units(answer, service.name)?, service.name)
             .map_err(|failure| self.remove_if_steps_failed(service.name, failure))
     }
 
     /// Tries a new service out, and puts it into the configuration.
-    fn add_new(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
+    fn add_new(&self, service: &NewService<'_>, confirm: Confirm<'_>) -> Result<Answer, Failure> {
         let edit = |file: &EditableFile| {
             cman_edit::spread_new_services(file, cman_edit::add_service(file, service)?)
         };
@@ -82,6 +86,11 @@ impl Services<'_> {
             free_address::check(&mut daemon, new)?;
             self.try_check(None, new, &next, &Snapshot::read(&mut daemon)?)?;
             self.try_steps(None, new, &next, &Snapshot::read(&mut daemon)?)?;
+            if let Some(danger) =
+                self.check_data(None, new, &next, &Snapshot::read(&mut daemon)?)?
+            {
+                confirm(&danger)?;
+            }
         }
         self.change(edit)
     }
@@ -128,7 +137,12 @@ impl Services<'_> {
 
     /// Changes the `given` settings of a service, and removes those in `unset`, which has the names
     /// of XML attributes and of kinds of steps.
-    pub(crate) fn set(&self, given: &NewService<'_>, unset: &[&str]) -> Result<Answer, Failure> {
+    pub(crate) fn set(
+        &self,
+        given: &NewService<'_>,
+        unset: &[&str],
+        confirm: Confirm<'_>,
+    ) -> Result<Answer, Failure> {
         let name = given.name;
         let file = self.cluster.configuration()?.config;
         let config = cman_config::parse(file.name(), file.bytes())?.config;
@@ -158,13 +172,24 @@ impl Services<'_> {
             }
             cman_edit::change_service(file, &given, &unset)
         };
-        let Some(mut daemon) = self.daemon()? else { return self.change(edit) };
+        let Some(mut daemon) = self.daemon()? else {
+            let next = cman_config::parse(file.name(), &edit(&file)?.bytes);
+            let new = next.as_ref().ok().and_then(|next| find(&next.config, name).ok());
+            new.and_then(|new| apply::step_removal(old, new))
+                .map_or(Ok(()), |danger| confirm(&danger))?;
+            return self.change(edit);
+        };
 
         let next = preview(&file, &edit(&file)?)?;
         let new = find(&next, name)?;
         let before = Snapshot::read(&mut daemon)?;
         free_address::check(&mut daemon, new)?;
         self.try_change(old, new, &next, &before)?;
+        let local_data = self.check_data(Some(old), new, &next, &before)?;
+        let dangers: Vec<_> = apply::step_removal(old, new).into_iter().chain(local_data).collect();
+        if !dangers.is_empty() {
+            confirm(&dangers.join(" "))?;
+        }
 
         let answer = self.change(edit)?;
         self.follow_change(answer, name, &config, &before).map_err(|failure| {
@@ -217,7 +242,7 @@ impl Services<'_> {
         let changed = self.configuration()?;
         let old = find(config, name)?;
         let new = find(&changed, name)?;
-        self.tell(self.unblocked(config, name, &new.steps)?);
+        self.tell(still_blocked(old, &new.steps));
 
         // The operator is told which systemd units now make up the service. Several steps are
         // started through one generated unit, whose name stays the same when they change. Until the
@@ -282,22 +307,6 @@ fn refuse_other_steps(
         return Err(EditError::StepsOutdated(old.name.to_string()));
     }
     Ok(())
-}
-
-/// Warns if the service's addresses could end up on both nodes of a `two_node` cluster. There each
-/// node has quorum alone, so one that is fenced only from its disks keeps running, with its
-/// addresses.
-fn split_warning(file: &Parsed, service: &ServiceConfig) -> Option<String> {
-    let mut kinds = file.config.nodes.iter().map(|node| FenceKind::of(&file.fencing, node.id));
-    let survives_fencing = file.config.two_node && kinds.any(|kind| kind == FenceKind::Storage);
-    (survives_fencing && !service.addresses.is_empty()).then(|| {
-        format!(
-            "Warning: if the two nodes lose contact, both may have the address of {}, because \
-             storage fencing leaves the fenced node running. Use power fencing, or replace \
-             `two_node` with a witness: see cman-two-nodes(7).",
-            service.name
-        )
-    })
 }
 
 /// The configuration after a change that is not made yet.

@@ -10,8 +10,8 @@
 //! service again whose steps have failed on all nodes.
 
 use super::{
-    Services, composition::Description, copies, find, free_address, inquiry, listing::Snapshot,
-    settings::change_restarts, waiting::has_no_candidate,
+    Services, composition::Description, copies, data_safety, find, free_address, inquiry,
+    listing::Snapshot, outages, settings::change_restarts, waiting::has_no_candidate,
 };
 use cman_config::{Config, ServiceConfig};
 use cman_service::{
@@ -44,12 +44,21 @@ impl Services<'_> {
             return Ok(());
         };
 
-        for new in next.config.services.iter().filter(|service| service.enabled) {
-            let old = find(&present.config, &new.name).ok().filter(|old| *old != new);
-            let Some(old) = old else { continue };
+        for new in &next.config.services {
+            let old = find(&present.config, &new.name).ok();
+            if old == Some(new) || (old.is_none() && new.fencing) {
+                continue;
+            }
             let Some(mut daemon) = self.daemon()? else { break };
             let snapshot = Snapshot::read(&mut daemon)?;
-            if snapshot.is_quorate && snapshot.holder(&new.name).is_some() {
+            if snapshot.is_quorate && !new.fencing {
+                self.check_data(old, new, &next.config, &snapshot)?;
+            }
+            if let Some(old) = old
+                && new.enabled
+                && snapshot.is_quorate
+                && snapshot.holder(&new.name).is_some()
+            {
                 free_address::check(&mut daemon, new)?;
                 self.try_change(old, new, &next.config, &snapshot)?;
             }
@@ -77,6 +86,7 @@ impl Services<'_> {
         if snapshot.holder(&new.name).is_some() && change_restarts(old, new, config, snapshot) {
             // A restart must not start units that the operator has stopped for a maintenance.
             snapshot.refuse_paused(&new.name)?;
+            outages::refuse_stop(self.common, &new.name)?;
             self.try_addresses_and_unit(new, config, snapshot)?;
         }
         Ok(())
@@ -111,6 +121,8 @@ impl Services<'_> {
                 format!("No service was changed. Start cman on {node}."),
             ));
         }
+
+        data_safety::refuse_different_disks(&answers, snapshot)?;
 
         let has_suitable_node =
             answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none());

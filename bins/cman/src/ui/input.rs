@@ -8,6 +8,7 @@
 //! short, it could seem to work: the first line of a script, `#!/bin/sh`, succeeds every time.
 
 use super::terminal;
+use cman_config::fits_into_xml;
 use cman_tool_support::Failure;
 use std::io::{BufRead, BufReader, IsTerminal, Read, Take, stdin};
 
@@ -127,11 +128,6 @@ fn read_text(source: &mut Take<impl BufRead>, extent: Extent) -> Result<String, 
     })?;
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text).replace("\r\n", "\n");
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
-}
-
-/// Returns whether XML, the format of the configuration, allows this character.
-const fn fits_into_xml(character: char) -> bool {
-    matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
 fn refusal(sentence: &str, advice: &str) -> Failure {

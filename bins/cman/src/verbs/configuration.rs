@@ -1,7 +1,7 @@
 //! The subcommands of `cman config`, which show, check and change the configuration that all nodes
 //! share. This file defines their arguments, and calls their implementations in [`crate::config`].
 
-use super::cli::Global;
+use super::{cli::Global, service::AbsentNodes};
 use crate::{
     config::{
         apply, change, check, compare, convert, edit, explain, files, level,
@@ -31,7 +31,7 @@ pub(super) enum ConfigVerb {
         expressions: Vec<String>,
     },
     /// Change the configuration in an editor
-    Edit,
+    Edit(AbsentNodes),
     /// Apply a configuration file to the cluster; does nothing if the settings are the same
     #[command(after_help = "Examples:\n  cman config apply cluster.conf --dry-run\n  \
                             cman config apply cluster.conf --json")]
@@ -41,6 +41,8 @@ pub(super) enum ConfigVerb {
         /// Only print the changes
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        absent: AbsentNodes,
     },
     /// Compare two configurations; exits 0 if they are the same
     #[command(after_help = "Example:\n  cman config diff new.conf")]
@@ -113,10 +115,12 @@ impl ConfigVerb {
         let answer = match self {
             Self::Show => show::run(cluster)?,
             Self::Get { expressions } => query::run(cluster, None, &expressions)?,
-            Self::Edit => edit::edit(cluster, &Files::default(), confirm, check_services)?,
-            Self::Apply { file, dry_run } => {
+            Self::Edit(absent) => {
+                edit::edit(&absent.cluster(global), &Files::default(), confirm, check_services)?
+            }
+            Self::Apply { file, dry_run, absent } => {
                 let new = files::editable(&file)?;
-                apply::run(cluster, &new, dry_run, confirm, check_services)?
+                apply::run(&absent.cluster(global), &new, dry_run, confirm, check_services)?
             }
             Self::Diff(args) => compare::run(cluster, &args)?,
             Self::Check { .. } => check::run_with_advice(cluster.file())?,

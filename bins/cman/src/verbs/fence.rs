@@ -9,6 +9,10 @@
 
 use super::{cli::Global, node::configured_name};
 use crate::{
+    cluster::{
+        commands::{leaving::Consequences, stop, unit},
+        options,
+    },
     config::{change, options::Files, watchdog_timeout},
     daemons::fence_service,
     fencing::{
@@ -18,17 +22,18 @@ use crate::{
         request::{Action, Origin, Request},
     },
     maintenance::waits,
+    service,
     submit::Cluster,
     ui::{Answer, deadline::Deadline, duration, input::Input, json::Schema, output},
 };
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::BoolishValueParser};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::{FenceDevice, Parsed, is_storage_agent};
 use cman_edit::{EditableFile, NewGuard, NewMethod, find};
 use cman_tool_support::{Failure, background_log};
 use cman_types::NodeId;
 use serde::Serialize;
-use std::{path::Path, time::Duration};
+use std::{os::unix::process::CommandExt, path::Path, process::Command, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum FenceVerb {
@@ -41,7 +46,9 @@ pub(super) enum FenceVerb {
         cman fence add n2 pdu port=2")]
     Add(Add),
     /// Set up watchdog fencing for all nodes, and test it
-    #[command(after_help = "Example:\n  cman fence watchdog pacemakerd postgres")]
+    #[command(
+        after_help = "Examples:\n  cman fence watchdog pacemakerd postgres\n  cman fence watchdog --test"
+    )]
     Watchdog(Watchdog),
     /// Remove one or all fence methods of a node
     Remove {
@@ -295,11 +302,12 @@ fn lockout_warning(parsed: &Parsed, node: &str) -> Option<String> {
 }
 
 impl Add {
-    /// Adds the fence method to the configuration, and then tests its device.
+    /// Tests the device, and adds the fence method to the configuration if it works (FR-23).
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
         let cluster = global.cluster();
         let node = configured_name(&cluster, &self.node)?;
-        let (device, agent) = self.device(&cluster.configuration()?.config, &node)?;
+        let present = cluster.configuration()?.config;
+        let (device, agent) = self.device(&present, &node)?;
         if agent.is_some_and(is_storage_agent) {
             global
                 .confirm_outage(|| lockout_warning(&parsed_configuration(&cluster).ok()?, &node))?;
@@ -309,8 +317,18 @@ impl Add {
         let method = self.method.as_deref();
         let new = NewMethod { node: &node, method, device: &device, agent, options };
         let add = |file: &_| cman_edit::add_fence_method(file, &new);
-        let mut change = change::run(&cluster, &Files::default(), add)?;
 
+        // An edit that leaves the configuration invalid is explained by `change::run`.
+        let mut tested = None;
+        if let Ok(proposed) = cman_config::parse(present.name(), &add(&present)?.bytes) {
+            tested = device_test::before_adding(request, &proposed, &node, &device)?;
+        }
+        if let Some(tested) = tested.as_ref().filter(|tested| !tested.problems.is_empty()) {
+            let advice = "Nothing was changed. Repeat this command with corrected options.";
+            return print_test(global, None, tested, TestSubject::Devices, advice);
+        }
+
+        let mut change = change::run(&cluster, &Files::default(), add)?;
         let parsed = parsed_configuration(&cluster)?;
         change.messages.extend(listing::earlier_method(&parsed, &node, &device));
         if parsed.fencing.automatic.is_none() {
@@ -319,12 +337,18 @@ impl Add {
         }
         let change = print_change(global, change)?;
 
-        let tested = device_test::new_device(request, &node, &device)?;
+        let test_now = || device_test::new_device(request, &parsed, &node, &device);
         let advice = format!(
-            "The method has been saved anyway. Repeat this command with corrected options, or see \
-             `cman fence list` and `cman fence remove {node} METHOD`."
+            "The method has been saved, but counts only while the disks keep {node} out. Repeat \
+             this command with corrected options, or run `cman fence remove {node} METHOD`."
         );
-        print_test(global, change, &tested, TestSubject::Devices, &advice)
+        print_test(
+            global,
+            change,
+            &tested.map_or_else(test_now, Ok)?,
+            TestSubject::Devices,
+            &advice,
+        )
     }
 
     /// Returns the options of the agent, with each value that is given as `-` read from standard
@@ -381,16 +405,30 @@ pub(super) struct Watchdog {
     /// How long to wait until all watchdogs are armed
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration::parse)]
     timeout: Duration,
+    /// Count an untested watchdog, softdog, or that of a virtual machine; never for real data
+    #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "yes", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    risk_data_loss: Option<bool>,
+    /// Leave the cluster, and let the watchdog RESET THIS MACHINE, after which it counts as fencing
+    #[arg(long, conflicts_with_all = SETTINGS)]
+    test: bool,
     /// Turn watchdog fencing off
-    #[arg(long, conflicts_with_all = ["programs", "device", "watchdog_timeout", "stop_time"])]
+    #[arg(long, conflicts_with_all = SETTINGS, conflicts_with = "test")]
     off: bool,
 }
+
+/// The arguments of [`Watchdog`] that change the settings.
+const SETTINGS: [&str; 5] =
+    ["programs", "device", "watchdog_timeout", "stop_time", "risk_data_loss"];
 
 impl Watchdog {
     /// Turns watchdog fencing on and waits until all watchdogs are armed, or turns it off.
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
         let cluster = global.cluster();
         let files = Files::default();
+        if self.test {
+            return test_reset(global, &parsed_configuration(&cluster)?);
+        }
         if self.off {
             global.confirm(
                 "This turns watchdog fencing off. The protected programs will keep running \
@@ -415,6 +453,11 @@ impl Watchdog {
                  --votes-only NODE`, or use a power switch: cman-two-nodes(7).",
             ));
         }
+        let known = config.guard.iter().flat_map(|guard| &guard.programs);
+        let known: Vec<_> = known.map(String::as_str).chain(["pacemakerd"]).collect();
+        for program in self.programs.iter().filter(|program| !known.contains(&program.as_str())) {
+            service::refuse_unknown_program(&global.common, &config, program)?;
+        }
         global.confirm(
             "From now on, a machine that loses quorum stops its services and protected programs. \
              If they do not stop in time, its watchdog resets it.",
@@ -425,20 +468,51 @@ impl Watchdog {
             watchdog: self.device.as_deref(),
             timeout: self.watchdog_timeout,
             stop_time: self.stop_time,
+            risks_data_loss: self.risk_data_loss,
         };
         let add = |file: &_| cman_edit::add_guard(file, &guard);
         let mut change = change::run(&cluster, &files, add)?;
         let parsed = parsed_configuration(&cluster)?;
-        change.messages.extend(watchdog_timeout::failover_time(&parsed));
+        let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
+        if tested.unproven.is_empty() {
+            change.messages.extend(watchdog_timeout::failover_time(&parsed));
+        }
         change.messages.extend(watchdog_timeout::shortfall(&parsed.config));
         let change = print_change(global, change)?;
 
-        let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
         let advice = "The configuration has been saved, and each node arms its watchdog as soon \
                       as it has one: see cman-watchdog(7). To undo this, run `cman fence watchdog \
                       --off`.";
         print_test(global, change, &tested, TestSubject::Watchdogs, advice)
     }
+}
+
+/// Takes this node out of the cluster, and becomes the program that tests its watchdog.
+fn test_reset(global: &Global, parsed: &Parsed) -> Result<(), Failure> {
+    if parsed.config.guard.is_none() {
+        let advice = "Run `cman fence watchdog` first.";
+        return Err(Failure::new("The cluster does not use watchdogs.", advice));
+    }
+
+    let daemon = global.common.connect_if_responsive();
+    let is_member = daemon.is_some();
+    let consequences = daemon.map(Consequences::read).transpose()?.unwrap_or_default();
+    let mut sentences = vec![
+        "This node will leave the cluster. Its watchdog then resets this machine without a \
+         shutdown, so stop any other work here first."
+            .to_owned(),
+    ];
+    sentences.extend(consequences.services.into_iter().chain(consequences.too_early));
+    global.confirm(&sentences.join(" "))?;
+
+    if is_member {
+        let options = options::Stop { remove: false, force: false, wait: true, timeout: None };
+        stop::run(&global.common, &options)?;
+    }
+    unit::systemctl(&["stop", "cman-guard", "cman"])?;
+    let guard = std::env::current_exe().map_err(Failure::of)?.with_file_name("cman-guard");
+    let error = Command::new(&guard).arg("--test-reset").exec();
+    Err(Failure::of(format!("Cannot run {}: {error}.", guard.display())))
 }
 
 fn parsed_configuration(cluster: &Cluster) -> Result<Parsed, Failure> {
@@ -484,5 +558,6 @@ fn print_test(
     output::text(&match subject {
         TestSubject::Devices => format!("The fence devices of {nodes} work.\n"),
         TestSubject::Watchdogs => format!("The watchdogs of {nodes} are armed.\n"),
-    })
+    })?;
+    output::text(&tested.unproven.iter().map(|line| format!("{line}\n")).collect::<String>())
 }

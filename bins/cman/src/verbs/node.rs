@@ -139,6 +139,7 @@ impl NodeVerb {
             Self::Remove { node, force } => remove(global, &node, force),
             Self::Drain { node, wait } => {
                 let node = configured_name(&global.cluster(), &node)?;
+                outages::refuse_drain(common, &node)?;
                 // `wait.services` starts the timeout, so ask for confirmation before that.
                 global.confirm_outage(|| outages::of_drain(common, &node))?;
                 global.print(wait.services(global).drain(&node)?)

@@ -8,7 +8,8 @@ use super::{
     cli::Global, node::configured_name, service_addresses, service_options::SettingOptions,
 };
 use crate::{
-    service::{Services, listing, outages, step_options},
+    service::{Services, listing, outages, step_options, unblock},
+    submit::Cluster,
     ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand};
@@ -71,6 +72,9 @@ pub(super) enum ServiceVerb {
         /// Start a DRBD service with the copy on this node, and lose the writes that it lacks
         #[arg(long, value_name = "NODE")]
         accept_data_loss: Option<String>,
+        /// Start on the disk that this node sees, although the service last wrote to another one
+        #[arg(long, value_name = "NODE", conflicts_with = "accept_data_loss")]
+        accept_disk: Option<String>,
     },
     /// End the alarm that a service has run on two nodes at once
     #[command(after_help = "Save and check the data first. See service-overlap in cman-alarms(7).")]
@@ -80,6 +84,12 @@ pub(super) enum ServiceVerb {
     },
     /// Stop a service, and remove it from the configuration
     Remove(ServiceArgs),
+    /// Let this node start units again that have belonged to a service
+    Unblock {
+        /// By default all that have left their service
+        #[arg(value_name = "UNIT")]
+        units: Vec<String>,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -103,6 +113,8 @@ pub(super) struct Add {
     #[command(flatten)]
     settings: SettingOptions,
     #[command(flatten)]
+    absent: AbsentNodes,
+    #[command(flatten)]
     service: ServiceArgs,
 }
 
@@ -115,12 +127,31 @@ fn work_options() -> ArgGroup {
 pub(super) struct Set {
     #[command(flatten)]
     settings: SettingOptions,
+    #[command(flatten)]
+    absent: AbsentNodes,
     /// Remove these settings, or return them to their defaults
     #[arg(long, value_name = "OPTION,...", value_delimiter = ',')]
     #[arg(value_parser = SettingOptions::name_parser())]
     unset: Vec<String>,
     #[command(flatten)]
     service: ServiceArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct AbsentNodes {
+    /// Also give units to absent nodes, where they may start unchecked at the next boot
+    #[arg(long)]
+    include_absent: bool,
+}
+
+impl AbsentNodes {
+    pub(super) fn cluster(&self, global: &Global) -> Cluster {
+        global.cluster().including_absent(self.include_absent)
+    }
+
+    fn services<'a>(&self, global: &'a Global, wait: &WaitOptions) -> Services<'a> {
+        Services::new(&global.common, self.cluster(global), wait.timeout)
+    }
 }
 
 impl WaitOptions {
@@ -141,38 +172,44 @@ impl ServiceVerb {
             Self::Add(add) => add.run(global),
             Self::Set(set) => set.run(global),
             Self::Restart(ServiceArgs { name, wait }) => {
-                confirm_if_overlapped(global, &name)?;
+                outages::refuse_stop(&global.common, &name)?;
                 wait.services(global).restart(&name)
             }
             Self::Move { service: ServiceArgs { name, wait }, node } => {
-                confirm_if_overlapped(global, &name)?;
+                outages::refuse_move(&global.common, &name)?;
                 wait.services(global).move_to(&name, node.as_deref())
             }
             Self::Rebalance { dry_run, wait } => {
                 wait.services(global).rebalance(wait.timeout, dry_run)
             }
             Self::Test(ServiceArgs { name, wait }) => {
-                confirm_if_overlapped(global, &name)?;
+                outages::refuse_move(&global.common, &name)?;
                 wait.services(global).test(&name, wait.timeout, |danger| global.confirm(danger))
             }
             Self::Stop(ServiceArgs { name, wait }) => {
-                confirm_if_overlapped(global, &name)?;
+                outages::refuse_stop(&global.common, &name)?;
                 wait.services(global).stop(&name)
             }
-            Self::Start { service: ServiceArgs { name, wait }, accept_data_loss } => {
+            Self::Start { service: ServiceArgs { name, wait }, accept_data_loss, accept_disk } => {
                 let services = wait.services(global);
+                if let Some(node) = accept_disk {
+                    let node = configured_name(&global.cluster(), &node)?;
+                    services.accept_disk(&name, &node, |danger| global.confirm(danger))?;
+                }
                 if let Some(node) = accept_data_loss {
                     let node = configured_name(&global.cluster(), &node)?;
                     services.accept_data_loss(&name, &node, |danger| global.confirm(danger))?;
                 }
                 services.start(&name)
             }
+            Self::Unblock { units } => unblock::run(&units, |danger| global.confirm(danger)),
             Self::Clear { name } => {
                 global.common.connect_admin()?.clear_overlap(&name)?;
                 Ok(Answer::text(format!("The alarm about an overlap of {name} has ended.\n")))
             }
             Self::Remove(ServiceArgs { name, wait }) => {
                 // `wait.services` starts the timeout, so ask for confirmation before that.
+                outages::refuse_stop(&global.common, &name)?;
                 global.confirm_outage(|| outages::of_removal(&global.common, &name))?;
                 let services = wait.services(global);
                 if must_stop_first(global, &name) {
@@ -183,12 +220,6 @@ impl ServiceVerb {
         };
         global.print(answer?)
     }
-}
-
-/// Asks before a service is interrupted, if it has an alarm for an *overlap*, which means that it
-/// has run on two nodes at once. The operator may want to save what it has in memory first.
-fn confirm_if_overlapped(global: &Global, name: &str) -> Result<(), Failure> {
-    global.confirm_outage(|| outages::after_overlap(&global.common, name))
 }
 
 /// Returns whether a service must be stopped before it can be removed.
@@ -215,7 +246,8 @@ impl Add {
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(&shell_commands),
         };
-        let outcome = wait.services(global).add(&service);
+        let outcome =
+            self.absent.services(global, wait).add(&service, &|danger| global.confirm(danger));
         outcome.map_err(|failure| step_options::explain_masked_values(failure, &steps))
     }
 }
@@ -248,7 +280,10 @@ impl Set {
             return Err(Failure::new("No setting was given.", "See `cman help service set`."));
         }
         let unset: Vec<_> = unset.iter().map(String::as_str).collect();
-        let outcome = wait.services(global).set(&given, &unset);
+        let outcome = self
+            .absent
+            .services(global, wait)
+            .set(&given, &unset, &|danger| global.confirm(danger));
         outcome.map_err(|failure| step_options::explain_masked_values(failure, &steps))
     }
 }

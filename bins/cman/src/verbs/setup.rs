@@ -13,6 +13,7 @@ use crate::{
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
     config::{options::Create, tolerance},
+    service::outages,
     ui::{duration, output},
 };
 use clap::Args;
@@ -211,6 +212,12 @@ impl Stop {
         let daemon = global.common.connect_if_responsive();
         let consequences =
             daemon.and_then(|daemon| Consequences::read(daemon).ok()).unwrap_or_default();
+        if !self.force
+            && let Some(own) =
+                global.common.connect_if_responsive().and_then(|mut daemon| daemon.status().ok())
+        {
+            outages::refuse_drain(&global.common, &own.node_name)?;
+        }
         // `too_early` means that the other nodes would lose quorum now, but might keep it if this
         // node left later.
         if let Some(danger) = &consequences.too_early {

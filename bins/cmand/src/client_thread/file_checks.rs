@@ -2,12 +2,17 @@
 //!
 //! - Another program may have changed the key file, such as a playbook that puts an earlier key
 //!   back. The daemon needs the file only at its next start, which is too late to notice that.
+//! - Somebody may have copied a configuration with passwords here, and left it readable.
 //! - The disk may be full. The daemon would notice that only when it next has to store a change.
 //! - The last test of the watchdog device may have failed. Its result is in the state directory.
 
 use crate::{blocking::in_thread, context::Context};
-use cman_io::watchdog::reset_test;
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use cman_io::{replace_file, watchdog::reset_test};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,6 +23,9 @@ pub(super) async fn run(context: Arc<Context>) {
         let state_dir = PathBuf::from(&context.startup.state_dir);
         let failure = in_thread(move || reset_test::last_failure(&state_dir).ok().flatten()).await;
         *context.health.failed_watchdog.lock() = failure;
+
+        let config = context.configuration.path().to_owned();
+        in_thread(move || protect_passwords(&config)).await;
 
         sleep(CHECK_INTERVAL).await;
 
@@ -31,6 +39,18 @@ pub(super) async fn run(context: Arc<Context>) {
         let state_dir = context.startup.state_dir.clone();
         let problem = in_thread(move || full_disk(&state_dir)).await;
         *context.health.full_disk.lock() = problem;
+    }
+}
+
+/// Makes the configuration and its backup unreadable for other users if they have passwords.
+fn protect_passwords(config: &Path) {
+    let mut backup = config.as_os_str().to_owned();
+    backup.push(".old");
+    for path in [config.to_owned(), backup.into()] {
+        // The file may be missing or read-only, which other checks report.
+        if replace_file::protect_secrets(&path, cman_config::has_secrets).unwrap_or(false) {
+            tracing::warn!("{} has secrets, so other users can no longer read it", path.display());
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use super::{lineage::Lineage, restart_reasons::restart_reasons};
 use cman_config::{Config, Fencing, Parsed, mark};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 #[derive(Debug)]
 pub(crate) struct ConfigState {
@@ -37,6 +37,8 @@ pub(crate) struct ConfigState {
     disk_problem: Option<String>,
     /// Why the operator's file could not be written.
     file_problem: Option<String>,
+    /// The backup of an edit of the operator's file that the latest switch has replaced.
+    replaced_edit: Option<PathBuf>,
 }
 
 /// A configuration that is on disk.
@@ -91,6 +93,7 @@ impl ConfigState {
             restart_reasons: Vec::new(),
             disk_problem: None,
             file_problem: None,
+            replaced_edit: None,
         }
     }
 
@@ -192,6 +195,14 @@ impl ConfigState {
 
     pub(crate) fn set_file_problem(&mut self, problem: Option<String>) {
         self.file_problem = problem;
+    }
+
+    pub(crate) fn set_replaced_edit(&mut self, backup: Option<PathBuf>) {
+        self.replaced_edit = backup;
+    }
+
+    pub(crate) const fn take_replaced_edit(&mut self) -> Option<PathBuf> {
+        self.replaced_edit.take()
     }
 
     pub(crate) fn store(&mut self, next: StoredConfig) {

@@ -102,7 +102,6 @@ impl CorosyncFile {
                 let converted = self.convert(&edited)?;
                 if present.is_some() {
                     replace_file::keep(config).map_err(error_text)?;
-                    remove(&self.agreed_config).map_err(error_text)?;
                 }
                 converted
             }
@@ -132,6 +131,10 @@ impl CorosyncFile {
         // What the daemon has generated belongs to the old cluster. The tool's file is the new
         // original.
         if is_new_cluster {
+            // The old cluster stays usable until the file of the new one has been written.
+            if present.is_some() {
+                remove(&self.agreed_config).map_err(error_text)?;
+            }
             remove(&self.written_copy).map_err(error_text)?;
             replace_file::write(&self.original_copy, &found, PRIVATE_MODE).map_err(error_text)?;
         }

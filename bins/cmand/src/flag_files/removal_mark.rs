@@ -1,6 +1,6 @@
 //! The flag file that tells `cman-services` that this node was removed from the cluster's
-//! configuration. That program blocks the systemd units of services on all nodes but the one that
-//! runs them, and lifts these blocks on a removed node.
+//! configuration. That program then stops watching the systemd units of the services, and marks
+//! their blocks as ones that an operator may lift.
 
 use cman_io::regular_file;
 use cman_ipc::paths::REMOVED_FILE;
@@ -27,7 +27,9 @@ impl RemovalMark {
     pub(crate) fn set(&self) {
         if let Err(error) = regular_file::write(&self.0, &[]) {
             let path = self.0.display();
-            tracing::warn!("cannot create {path}: {error}; the units of services stay blocked");
+            tracing::warn!(
+                "cannot create {path}: {error}; the units of services cannot be unblocked"
+            );
         }
     }
 }

@@ -65,6 +65,10 @@ pub(crate) async fn handle(
             context.health.guard.set(state, client);
             Ok(Reply::Done)
         }
+        ClassicRequest::GuardDoubts { why } => {
+            context.health.guard.set_doubt(&String::from_utf8_lossy(&why));
+            Ok(Reply::Done)
+        }
         // A client that wants notifications is also asked before this node shuts down.
         ClassicRequest::Notify { on } => {
             context.events.subscribers.set(Topic::State, client, on);
@@ -77,6 +81,10 @@ pub(crate) async fn handle(
         }
         ClassicRequest::SetConfigVersion { version } => {
             Ok(corosync_conf::set_version(context, version).await)
+        }
+        ClassicRequest::ProposeConfig { base_version, content } => {
+            Ok(super::config_changes::propose_content(context, base_version, content.to_vec())
+                .await)
         }
         ClassicRequest::SetDebug { mask } => {
             debug::set_mask(context.log.debug_filter(), mask);

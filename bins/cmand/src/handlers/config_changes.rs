@@ -24,7 +24,7 @@ mod proposal;
 pub(crate) mod replaced_key;
 mod written_files;
 
-pub(crate) use proposal::set_version;
+pub(crate) use proposal::{propose_content, set_version};
 
 use crate::{
     clients::queue::error_replies::error_reply,

@@ -77,6 +77,7 @@ fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
         overlaps,
         problems,
         is_resetting: health.guard.get().is_some_and(|guard| guard.resets),
+        has_unproven_watchdog: health.guard.doubt().is_some(),
     }
 }
 
@@ -88,6 +89,11 @@ fn hidden_problems(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let mut problems = context.health.machine_alarms(snapshot.at);
     problems
         .extend(failed_watchdog.and_then(|why| alarms::fencing::failed_watchdog(&why, &config)));
+    problems.extend(context.health.guard.doubt().and_then(|why| {
+        let in_force = context.configuration.state();
+        let own = config.node(snapshot.status.me.node)?;
+        alarms::fencing::unproven_watchdog(&why, own, in_force.fencing())
+    }));
     problems.extend(context.health.past_lock_conflicts.alarm(snapshot.at, &context.overlaps.log()));
     problems.extend(departure::alarm(context, snapshot));
     problems.extend(context.configuration.alarm());

@@ -5,7 +5,7 @@
 //! *guard*, which is the program that lets the watchdog reset a machine without quorum.
 
 use crate::{clients::queue::error_replies::error_reply, context::Context, engine::FencingStep};
-use cman_config::Config;
+use cman_config::{Config, Evidence};
 use cman_diagnosis::{
     alarms::fencing::{open_fencing, sentence},
     guard_ms,
@@ -126,23 +126,24 @@ fn fence_status(record: FenceRecord) -> FenceStatus {
     FenceStatus { at, fenced, agent: agent.to_vec() }
 }
 
-/// Says how soon the guard resets this machine without quorum, and in which cases it cannot.
+/// Says how soon the guard resets this machine without quorum.
 pub(super) fn guard_note(context: &Context, status: &Status, config: &Config) -> Option<String> {
-    let device = config.guard.as_ref()?.watchdog.display();
+    let settings = config.guard.as_ref()?;
+    let device = settings.watchdog.display();
     let own = status.nodes.iter().find(|node| node.id == status.me.node)?;
     let seconds = f64::from(guard_ms(own, config)?) / 1e3;
 
     let guard = context.health.guard.get();
     let driver = guard.as_ref().map_or("unknown driver", |guard| &guard.driver);
-    let kernel_caveat = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
+    let risk =
+        if settings.evidence == Evidence::Waived { ", on trust (`risk_data_loss`)" } else { "" };
     let programs = match guard.as_ref().map(|guard| guard.programs.as_slice()) {
         None => String::new(),
         Some([]) => "; no protected program runs".to_owned(),
         Some(programs) => format!("; protected programs that run: {}", programs.join(", ")),
     };
     Some(format!(
-        "{GUARD_NOTE} {device} ({driver}) within {seconds:.1} s without quorum, unless it is a \
-         paused virtual machine{kernel_caveat}{programs}"
+        "{GUARD_NOTE} {device} ({driver}) within {seconds:.1} s without quorum{risk}{programs}"
     ))
 }
 

@@ -41,6 +41,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit for a departure that a second signal forces. It does not depend on the cluster's
 /// timeouts, because a machine that shuts down does not wait for ever.
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a second signal waits for protected programs. At a shutdown, systemd may be stopping them
+/// at the same time.
+const PROGRAM_END_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for services to stop if their keeper (the program that runs them) is gone, or
@@ -100,15 +103,19 @@ async fn in_use(context: &Context) -> Option<(String, &'static str)> {
     if let Some(lockspaces) = lockspaces_in_use(context).await {
         return Some((lockspaces, "unmount the file systems that use them"));
     }
-    let mut programs = context.health.guard.programs().await;
-    // The list includes the services. They are no obstacle, because the node hands them over before
-    // it leaves.
-    programs.retain(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
-    match programs.as_slice() {
+    match protected_programs(context).await.as_slice() {
         [] => None,
         [one] => Some((format!("the protected program {one} runs"), "stop it")),
         many => Some((format!("the protected programs {} run", many.join(", ")), "stop them")),
     }
+}
+
+/// The protected programs that are running. Services are left out, because the node hands them over
+/// before it leaves.
+async fn protected_programs(context: &Context) -> Vec<String> {
+    let mut programs = context.health.guard.programs().await;
+    programs.retain(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
+    programs
 }
 
 /// A clause that names the lockspaces which are in use on this node. If it left, the others would
@@ -270,6 +277,18 @@ fn conflict_reply(conflict: VoteConflict) -> Reply {
 /// (`again`) overrules them, or ends the daemon at once if it is leaving already.
 pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: bool) {
     if again && context.events.shutdown.decide_to_leave() {
+        // The other nodes do not fence one that has left, so it must not have work that needs that.
+        let end = Instant::now() + PROGRAM_END_TIMEOUT;
+        while let Some(program) = protected_programs(&context).await.first() {
+            if Instant::now() >= end {
+                tracing::warn!(
+                    "{signal} again: stopping without leaving, because the protected program \
+                     {program} runs; the other nodes will fence this one"
+                );
+                return context.engine.stop();
+            }
+            sleep(VOTE_RETRY_INTERVAL).await;
+        }
         tracing::warn!(
             "{signal} again: leaving the cluster without the consent of the programs on this \
              node"

@@ -18,7 +18,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
-pub(crate) struct LocalGuard(Lock<Option<Report>>);
+pub(crate) struct LocalGuard {
+    report: Lock<Option<Report>>,
+    doubt: Lock<Option<String>>,
+}
 
 #[derive(Debug)]
 struct Report {
@@ -38,12 +41,22 @@ impl Report {
 
 impl LocalGuard {
     pub(crate) fn set(&self, state: GuardState, connection: &Arc<ClientQueue>) {
-        *self.0.lock() = Some(Report { state, connection: Arc::downgrade(connection) });
+        *self.report.lock() = Some(Report { state, connection: Arc::downgrade(connection) });
+    }
+
+    pub(crate) fn set_doubt(&self, why: &str) {
+        *self.doubt.lock() = (!why.is_empty()).then(|| why.to_owned());
+    }
+
+    /// Why the watchdog of the running guard does not count as fencing (FR-21).
+    pub(crate) fn doubt(&self) -> Option<String> {
+        self.get()?;
+        self.doubt.lock().clone()
     }
 
     /// `None` if no guard runs.
     pub(crate) fn get(&self) -> Option<GuardState> {
-        let report = self.0.lock();
+        let report = self.report.lock();
         let report = report.as_ref().filter(|report| report.is_from_running_guard());
         report.map(|report| report.state.clone())
     }

@@ -145,6 +145,13 @@ impl Connection {
     pub fn report_guard_state(&mut self, state: GuardState) -> Result<(), Error> {
         self.execute(Request::Classic(ClassicRequest::GuardSees { state }))
     }
+
+    /// Tells the daemon why the watchdog of this machine does not count as fencing, or that there
+    /// is no such doubt. Admin socket only.
+    pub fn report_guard_doubt(&mut self, why: Option<&str>) -> Result<(), Error> {
+        let why = truncated(why.unwrap_or_default());
+        self.execute(Request::Classic(ClassicRequest::GuardDoubts { why }))
+    }
 }
 
 fn truncated(text: &str) -> Bytes {

@@ -333,7 +333,7 @@ fn check_fencing(
 
     let help = "set up fencing, for example with `cman fence watchdog`";
     let other_way = "; or, if the unit writes no shared data, write fencing=\"off\" (`cman service \
-                     add --fencing off`)";
+                     add --fencing off`), but note that cman copies no data between the nodes";
     report(
         format!("the service {name} waits until a lost node is fenced, but {problem}"),
         &format!("{help}{}", if unkillable_step.is_some() { "" } else { other_way }),

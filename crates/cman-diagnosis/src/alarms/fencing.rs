@@ -8,7 +8,7 @@
 //! again.
 
 use crate::{Observations, guard_ms};
-use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
+use cman_config::{Config, Fencing, GUARD_AGENT, NodeConfig, ServiceConfig};
 use cman_ipc::{
     classic::{FencingState, OpenFencing},
     fencing::FenceWait,
@@ -61,17 +61,23 @@ fn member_alarms(seen: &Observations<'_>) -> Vec<Problem> {
     let has_automatic_fencing = config.nodes.iter().any(|node| is_automatic(fencing, node.id));
     // These nodes have an alarm of their own about their watchdog. Starting the guard would not
     // help there, so they must not get that advice as well.
-    let with_failed_watchdog: Vec<NodeId> = seen
+    let mut with_useless_watchdog: Vec<NodeId> = seen
         .problems_of_others()
         .chain(seen.machine.problems.iter().cloned())
-        .filter(|problem| problem.code == ProblemCode::GuardMissing)
+        .filter(|problem| {
+            matches!(problem.code, ProblemCode::GuardMissing | ProblemCode::WatchdogUnproven)
+        })
         .filter_map(|problem| problem.node)
         .collect();
+    // That also holds if nothing relies on the watchdog of this node, so that it has no alarm.
+    if seen.machine.has_unproven_watchdog {
+        with_useless_watchdog.push(status.me.node);
+    }
 
     let of_member = |node: &NodeStatus| {
         let mut alarms = Vec::new();
         alarms.extend(survived(node, config, fencing));
-        if !with_failed_watchdog.contains(&node.id) {
+        if !with_useless_watchdog.contains(&node.id) {
             alarms.extend(unguarded(node, status, config, fencing));
         }
         // A node that is fenced at the storage needs its fence service to unfence it at each start.
@@ -116,9 +122,17 @@ pub fn failed_watchdog(failure: &str, config: &Config) -> Option<Problem> {
     config.guard.as_ref()?;
     let text = format!(
         "the watchdog has failed its test, so it does not count as fencing ({failure}); repair it, \
-         and repeat `cman-guard --test-reset`"
+         and repeat `cman fence watchdog --test`"
     );
     Some(Problem::new(ProblemCode::GuardMissing, text).with_command("cman-guard --test-result"))
+}
+
+/// The alarm of a node whose watchdog does not count as fencing for lack of evidence (FR-21).
+/// `None` if nothing relies on it.
+#[must_use]
+pub fn unproven_watchdog(why: &str, node: &NodeConfig, fencing: &Fencing) -> Option<Problem> {
+    let text = format!("the watchdog does not count as fencing, because {why}");
+    fencing.relies_on_guard(node).then(|| Problem::new(ProblemCode::WatchdogUnproven, text))
 }
 
 /// The alarms about the nodes that still have to be fenced. A node without quorum reports only that
@@ -278,12 +292,10 @@ fn unguarded(
         return Some(problem(UNGUARDED.to_owned(), START_GUARD));
     }
 
-    // Another member needs its guard if a fence method uses the guard, or if it has no method at
-    // all, because Pacemaker may then rely on the guard. A node that only votes runs no work.
-    let has_nothing_else = fencing.methods(node.id).is_empty() && !config.node(node.id)?.votes_only;
+    let is_needed = fencing.relies_on_guard(config.node(node.id)?);
     let text =
         format!("{name} has no guard, so it cannot be fenced: start cman-guard.service there");
-    (is_fenced_by_guard || has_nothing_else).then(|| problem(text, START_GUARD))
+    is_needed.then(|| problem(text, START_GUARD))
 }
 
 /// The alarm about a member whose fence service is missing, or reports a problem.

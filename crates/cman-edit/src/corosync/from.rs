@@ -34,6 +34,9 @@ const ENCRYPTION_NOTE_BEFORE_V3: &str =
 const ENCRYPTION_NOTE_V3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to \
                             3.1.10; later releases encrypt, so set it to `on` or `off`";
 
+const ENCRYPTION_NOTE_IMPORT: &str = "is off, but cman encrypts: run `cman key create` on one node, \
+                                      and copy the key to the others";
+
 /// Converts a `corosync.conf` into a `cluster.conf`. The result is not validated, and may for
 /// example have no nodes. Use [`cman_config::parse`] to check it.
 pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
@@ -55,6 +58,13 @@ pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
         not_converted.retain(|note| !replaced_settings.contains(&note.setting.as_str()));
         cluster.children.retain(|child| child.name != "totem");
         cluster = cluster.with("tolerance", tolerance_ms);
+    }
+
+    // Unlike the daemon, an operator can give the nodes a key. So an import always encrypts.
+    for cman in cluster.children.iter_mut().filter(|child| child.value("encryption").is_some()) {
+        *cman = cman.clone().lacking("encryption");
+        not_converted.retain(|note| note.setting != "totem.secauth");
+        not_converted.push(NotConverted::new("totem.crypto_cipher", ENCRYPTION_NOTE_IMPORT));
     }
     Ok(Converted { text: text_of(&cluster), not_converted })
 }

@@ -30,7 +30,7 @@ impl Driver {
         let ipmi = |parameter| format!("sys/module/ipmi_watchdog/parameters/{parameter}");
 
         let never_resets = match name {
-            "Software Watchdog" => has_soft_noboot(root),
+            super::SOFTWARE_DRIVER => has_soft_noboot(root),
             "IPMI" => read(&ipmi("action")).trim() == "none",
             _ => false,
         };

@@ -5,10 +5,10 @@
 //! reset ends it. After the reboot, the highest time in the file shows how long the machine kept
 //! running.
 //!
-//! The first line of the file is the boot id. The shortest and the longest acceptable time follow,
-//! and then the elapsed times, all in milliseconds.
+//! The first line of the file is the boot id. A line that names the hardware follows, then the
+//! shortest and the longest acceptable time, and then the elapsed times, all in milliseconds.
 
-use crate::clock;
+use crate::{clock, regular_file};
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -23,6 +23,31 @@ pub const NO_RESET: &str = "no reset";
 /// This line follows the boot id if an earlier test has failed. That failure then remains the
 /// result until the new test has passed.
 pub const FAILED_BEFORE: &str = "failed before";
+
+const HARDWARE_PREFIX: &str = "hardware ";
+/// The firmware's id of the machine. Unlike `/etc/machine-id`, it is not copied with the disk.
+const MACHINE_UUID: &str = "/sys/class/dmi/id/product_uuid";
+
+/// The line that says which watchdog was tested: the one with this driver, on this machine. It has
+/// no version of the kernel, so that a test stays valid after an update.
+#[must_use]
+pub fn hardware_line(driver: &str) -> String {
+    let machine = fs::read_to_string(MACHINE_UUID).unwrap_or_default();
+    format!("{HARDWARE_PREFIX}{driver} {}", machine.trim())
+}
+
+/// Whether the content of the file shows that the watchdog of this [`hardware_line`] has reset the
+/// machine on time. `boot_id` is that of the running system.
+#[must_use]
+pub fn has_passed(text: &str, boot_id: &str, hardware: &str) -> bool {
+    // Release 0.7.0 did not name the hardware.
+    let mut named = text.lines().filter(|line| line.starts_with(HARDWARE_PREFIX));
+    let is_on_time = match Outcome::parse(text) {
+        Outcome::Ran { time, earliest, latest } => (earliest..=latest).contains(&time),
+        Outcome::NotBegun | Outcome::NoReset => false,
+    };
+    is_on_time && !text.starts_with(boot_id) && named.all(|line| line == hardware)
+}
 
 /// What a test has shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,17 +126,22 @@ pub fn store_missed_reset(state_dir: &Path) -> io::Result<()> {
     File::open(state_dir)?.sync_all()
 }
 
-/// The [failure](Outcome::failure) of the last test on this machine. A watchdog that was never
-/// tested has none. This blocks while the disk hangs.
+/// The content of the file, which is empty if the watchdog was never tested. This blocks while the
+/// disk hangs.
 ///
 /// # Errors
-/// The result cannot be read, which does not mean that the test has passed.
+/// The file cannot be read.
+pub fn read(state_dir: &Path) -> io::Result<String> {
+    let bytes = regular_file::if_exists(fs::read(state_dir.join(FILE)))?;
+    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
+}
+
+/// The [failure](Outcome::failure) of the last test on this machine.
+///
+/// # Errors
+/// As for [`read`].
 pub fn last_failure(state_dir: &Path) -> io::Result<Option<String>> {
-    match fs::read(state_dir.join(FILE)) {
-        Ok(bytes) => Ok(Outcome::parse(&String::from_utf8_lossy(&bytes)).failure()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(Outcome::parse(&read(state_dir)?).failure())
 }
 
 #[cfg(test)]
@@ -126,5 +156,18 @@ mod tests {
         assert!(has_failed(""), "the device could not be opened");
         assert!(has_failed("3750\n5600\n900\n"), "the test was interrupted");
         assert!(!has_failed("3750\n5600\n4900\n"));
+    }
+
+    /// FR-21
+    #[test]
+    fn only_a_reset_on_time_by_this_watchdog_is_a_pass() {
+        let passes = |text| has_passed(text, "now", "hardware a");
+        assert!(passes("before\nhardware a\n3750\n5600\n4900\n"));
+        assert!(passes("before\n3750\n5600\n4900\n"), "the file names no hardware");
+
+        assert!(!passes(""), "there was no test");
+        assert!(!passes("before\nhardware b\n3750\n5600\n4900\n"), "the disk was copied");
+        assert!(!passes("before\nhardware a\n3750\n5600\n900\n"), "it was interrupted");
+        assert!(!passes("now\nhardware a\n3750\n5600\n4900\n"), "no reset has followed");
     }
 }

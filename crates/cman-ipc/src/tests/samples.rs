@@ -131,6 +131,8 @@ fn classic() -> Vec<ClassicRequest> {
                 resets: true,
             },
         },
+        ClassicRequest::GuardDoubts { why: "w".into() },
+        ClassicRequest::ProposeConfig { base_version: 1, content: "c".into() },
         ClassicRequest::Notify { on },
         ClassicRequest::NotifyViews { on },
         ClassicRequest::PortBind { port: 255 },

@@ -168,35 +168,38 @@ pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
             )
         })
     };
-    running_settings(output).filter_map(problem).collect()
+    running_settings(output).filter_map(problem).chain(slow_detection(output)).collect()
+}
+
+/// A standby may rely on a connection that it has seen in [`CONNECTED_READINGS_MIN`] readings, one
+/// per second. So DRBD must notice a dead peer sooner.
+fn slow_detection(output: &str) -> Option<String> {
+    // `ping-timeout` is in tenths of a second.
+    let timeout = running_number(output, "ping-timeout")?.div_ceil(10);
+    let seconds = running_number(output, "ping-int")?.saturating_add(timeout);
+    (seconds >= CONNECTED_READINGS_MIN).then(|| {
+        format!(
+            "DRBD needs {seconds} s to notice a dead peer, but cman relies on less than \
+             {CONNECTED_READINGS_MIN} s; lower `ping-int` or `ping-timeout`, and run `drbdadm \
+             adjust all`"
+        )
+    })
+}
+
+fn running_number(output: &str, wanted: &str) -> Option<u32> {
+    let (_, value) = running_settings(output).find(|(name, _)| *name == wanted)?;
+    value.parse().ok()
 }
 
 /// Describes the settings in the output of `drbdsetup show --show-defaults` that do harm only
 /// together with a further fault. They cause mere warnings. An unsafe setting, in contrast, keeps
 /// the node from taking the service over, which would be the greater risk here.
 pub fn risky_running_settings(output: &str) -> Vec<String> {
-    let number = |wanted| {
-        let (_, value) = running_settings(output).find(|(name, _)| *name == wanted)?;
-        value.parse::<u32>().ok()
-    };
     let mut warnings = Vec::new();
-    if number("ko-count") == Some(0) {
+    if running_number(output, "ko-count") == Some(0) {
         let text = "with `ko-count 0;`, all writes wait for ever if the standby's disk hangs; \
                     remove that line from DRBD's files, and run `drbdadm adjust all`";
         warnings.push(text.to_owned());
-    }
-
-    // A standby may rely on a connection that it has seen in `CONNECTED_READINGS_MIN` readings, one
-    // per second. So DRBD must notice a dead peer sooner. `ping-timeout` is in tenths of a second.
-    let notice_seconds = number("ping-int")
-        .zip(number("ping-timeout"))
-        .map(|(interval, timeout)| interval.saturating_add(timeout.div_ceil(10)));
-    if let Some(seconds) = notice_seconds.filter(|seconds| *seconds >= CONNECTED_READINGS_MIN) {
-        warnings.push(format!(
-            "DRBD needs {seconds} s to notice a dead peer, but cman relies on less than \
-             {CONNECTED_READINGS_MIN} s; lower `ping-int` or `ping-timeout`, and run `drbdadm \
-             adjust all`"
-        ));
     }
     warnings
 }

@@ -44,7 +44,7 @@ impl FailedRuns {
         let mut suspicious = runs.and_then(|runs| runs.suspicious);
         let mut busy_in_a_row = 0;
 
-        if kind == FailureKind::Busy {
+        if kind.forbids_failover() {
             busy_in_a_row = runs.map_or(0, |runs| runs.busy_in_a_row) + 1;
         } else {
             Streak::extend(&mut suspicious, began_at, ended_at);
@@ -68,6 +68,9 @@ impl FailedRuns {
             return None;
         }
         Some(match self.suspicious {
+            _ if self.last_kind == FailureKind::WrongInstance => {
+                LastingFailure { kind: self.last_kind, suspicious_for: Duration::ZERO }
+            }
             Some(streak) if streak.is_lasting(tolerance) => {
                 LastingFailure { kind: self.last_kind, suspicious_for: streak.length() }
             }

@@ -115,7 +115,7 @@ pub use request::{Offer, should_fail_back};
 pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{
-    check_result::{CheckResult, FailureKind},
+    check_result::CheckResult,
     details::Interruption,
     drbd::{Replica, ServiceStanding},
     times,
@@ -679,7 +679,7 @@ impl Service {
             // Readiness is required, so the service stops even without a successor (KP-23). The
             // exception is a check that only says that the program is busy (KP-43).
             let failure = self.readiness.lasting_failure(self.assignment.tolerance());
-            failure.is_some_and(|failure| failure.kind != FailureKind::Busy)
+            failure.is_some_and(|failure| !failure.kind.forbids_failover())
         } else {
             // Readiness is required, so a holder that is not ready must not start the service.
             true

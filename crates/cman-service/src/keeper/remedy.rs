@@ -35,6 +35,9 @@ enum Cause {
     /// The problem would follow the service to any other node, or may be no fault at all.
     TravelsAlong,
     Local,
+    /// Clients are writing to another instance of the program. A move would leave their data
+    /// behind, whatever else is wrong here.
+    WrongInstance,
 }
 
 /// One thing that is wrong with a service that is still active.
@@ -108,7 +111,11 @@ impl Service {
             add(SymptomKind::CrashLoop, HolderState::NotUp(problem));
         }
         if let Some(check) = health.checks.impairment() {
-            add(SymptomKind::Failing(Command::HealthCheck, check.failure), unhealthy(&check.text));
+            let state = match check.failure.kind {
+                FailureKind::WrongInstance => HolderState::Unhealthy(Reason::WrongInstance),
+                _ => unhealthy(&check.text),
+            };
+            add(SymptomKind::Failing(Command::HealthCheck, check.failure), state);
         }
         if let Some((since, problem)) = health.hanging_monitor() {
             add(SymptomKind::HangingMonitor(now.since(since)), unhealthy(problem));
@@ -145,6 +152,9 @@ impl Service {
         let has_lost_hardware =
             self.storage.read_problem().is_some() || self.network_problem.is_some();
         match kind {
+            SymptomKind::Failing(_, LastingFailure { kind: FailureKind::WrongInstance, .. }) => {
+                Cause::WrongInstance
+            }
             SymptomKind::LostDisk | SymptomKind::LostInterface => Cause::Local,
             // A full or frozen file system can cause any of the remaining symptoms.
             _ if self.storage.write_problem().is_some() => Cause::TravelsAlong,
@@ -244,7 +254,7 @@ impl Service {
         let severity = match cause {
             Some(Cause::Local) => Severity::Impaired,
             Some(Cause::Unknown) => Severity::Unexplained,
-            Some(Cause::TravelsAlong) | None => return,
+            Some(Cause::TravelsAlong | Cause::WrongInstance) | None => return,
         };
 
         // Only a symptom of the deciding cause can trigger the move. If one is due but a move would

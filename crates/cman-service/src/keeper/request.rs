@@ -330,6 +330,11 @@ impl Service {
             if let Some((replica, resource)) = self.replica.as_ref().zip(self.work.drbd()) {
                 warnings.extend(replica.warnings(resource, self.is_active()));
             }
+            if !self.work.fencing && self.storage.has_block_device() {
+                let text =
+                    "it has a disk but no fencing, so two nodes may mount it; use `--fencing on`";
+                warnings.push(text.to_owned());
+            }
             warnings.extend(self.storage.repair_warnings());
             if let Some(observation) = self.units.last() {
                 warnings.extend(observation.warnings.iter().cloned());

@@ -298,6 +298,11 @@ impl Storage {
         !self.disks.is_empty()
     }
 
+    pub(super) fn has_block_device(&self) -> bool {
+        let mut devices = self.disks.iter().flat_map(|tracked| &tracked.disk.device);
+        devices.any(|device| device.starts_with("/dev/"))
+    }
+
     /// For how long the holder waits for a disk that cannot be read. `timeout` is the time for
     /// reads that hang rather than fail.
     pub(super) fn patience(&self, timeout: Duration) -> Duration {

@@ -69,7 +69,7 @@ fn health_check() -> ServiceCheck {
 }
 
 fn failed(text: &str) -> CheckResult {
-    Err(CheckFailure::new(FailureKind::Unexplained, text))
+    Err(CheckFailure::new(crate::check_result::FailureKind::Unexplained, text))
 }
 
 /// What happens to a service if the readiness check fails on all nodes.

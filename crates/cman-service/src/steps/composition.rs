@@ -75,6 +75,7 @@ impl Composition {
         // The units are listed in the order in which they stop, so later steps come first.
         self.units.splice(..0, part.units);
         self.used_mounts.extend(part.used_mounts);
+        self.disk_users.extend(part.disk_users);
 
         // An earlier unit, agent or DRBD resource may create a device or a file, which therefore
         // need not exist before the service starts.

@@ -151,7 +151,9 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
         let longest = timeouts.0.entry(name.to_owned()).or_default();
         *longest = timeout.max(*longest);
     }
-    if timeouts.has("promote") && ONLY_PROMOTED.contains(&agent.name.as_str()) {
+    // With replication, `pgsql` rewrites `postgresql.conf` even when it is only asked to validate.
+    let replicates = matches!(agent.value("rep_mode"), Some("sync" | "async"));
+    if timeouts.has("promote") && (replicates || ONLY_PROMOTED.contains(&agent.name.as_str())) {
         return Err("it needs promoted roles, which cman lacks; use a unit, or Pacemaker".into());
     }
 

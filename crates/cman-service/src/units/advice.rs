@@ -7,7 +7,7 @@
 
 use super::{
     composition::Family,
-    definition::{Definition, file_name, has_type, is_within},
+    definition::{Definition, Mount, file_name, has_type, is_system_directory, is_within},
 };
 
 /// Something about a unit that will not work as an operator expects. The text is shown to
@@ -21,6 +21,10 @@ pub enum Remark {
     NeedsTime(String),
     /// The remark can be ignored if the service has a health check.
     NeedsCheck(String),
+    /// The service needs the disk on this directory. A stop cannot always unmount it.
+    NeedsFencing(String),
+    /// A unit keeps its state in this directory, which would not move with the service.
+    LocalState(String),
 }
 
 /// Programs that let work run in another control group.
@@ -117,7 +121,36 @@ pub(super) fn needed_users(family: &Family) -> Vec<(String, String)> {
 pub(super) fn remarks(family: &Family) -> Vec<Remark> {
     let of_own_units = family.units.values().flat_map(|unit| about_own_unit(family, unit));
     let of_others = family.others.values().filter_map(|other| about_other(family, other));
-    of_own_units.chain(of_others.map(Remark::General)).collect()
+    let disks = own_disks(family).map(|(_, disk)| Remark::NeedsFencing(disk.directory.clone()));
+
+    // A mount that stays may be a network file system, and one that moves takes the state along.
+    let is_local = |directory: &&String| {
+        let mut mounts = known_units(family).filter_map(|known| known.mount.as_ref());
+        !mounts.any(|mount| {
+            !is_system_directory(&mount.directory) && is_within(directory, &mount.directory)
+        })
+    };
+    let state = family.units.values().flat_map(|unit| &unit.state_directories);
+    let local_state = state.filter(is_local).cloned().map(Remark::LocalState);
+
+    of_own_units.chain(of_others.map(Remark::General)).chain(disks).chain(local_state).collect()
+}
+
+/// The mounts of block devices that belong to the service, each with the name of its unit.
+fn own_disks(family: &Family) -> impl Iterator<Item = (&String, &Mount)> {
+    let mounts = family.units.values().filter_map(|unit| Some((&unit.name, unit.mount.as_ref()?)));
+    mounts.filter(|(_, mount)| mount.device.starts_with("/dev/"))
+}
+
+/// The units that start after a disk of the service has been mounted, and so can check its
+/// generation first (KP-48). A unit with a root directory of its own could not run that check.
+pub(super) fn disk_users(family: &Family) -> Vec<String> {
+    let uses_disk = |unit: &&Definition| {
+        unit.has_type("service")
+            && !unit.has_own_root
+            && own_disks(family).any(|(mount, _)| unit.after.contains(mount))
+    };
+    family.units.values().filter(uses_disk).map(|unit| unit.name.clone()).collect()
 }
 
 /// The remarks about a unit that belongs to the service.

@@ -123,6 +123,8 @@ pub struct Composition {
     pub used_mounts: Vec<String>,
     /// What will not work as an operator expects.
     pub remarks: Vec<Remark>,
+    /// The units that have to check the generation of the service's mount units when they start.
+    pub disk_users: Vec<String>,
 }
 
 impl Composition {
@@ -161,6 +163,7 @@ impl Composition {
             requirements: family.requirements(catalog, boot)?,
             used_mounts: family.used_mounts(),
             remarks: advice::remarks(&family),
+            disk_users: advice::disk_users(&family),
             main: family.main,
             step_units: Vec::new(),
         })

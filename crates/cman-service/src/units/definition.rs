@@ -113,6 +113,10 @@ pub struct Definition {
     pub preparable_files: Vec<String>,
     /// The account without which its start fails.
     pub needed_user: Option<String>,
+    /// `StateDirectory=`, as absolute paths.
+    pub state_directories: Vec<String>,
+    /// Whether its commands see another root directory than the machine.
+    pub has_own_root: bool,
     /// What a mount unit mounts.
     pub mount: Option<Mount>,
 }

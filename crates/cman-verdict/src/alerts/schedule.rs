@@ -136,8 +136,9 @@ impl Tracked {
 
     fn has_outlasted_delay(&self, now: Instant, delay: Duration) -> bool {
         // A service that has run on two nodes at once is reported without delay. That problem never
-        // ends by itself, and the data can be saved only while the service is still running.
-        if self.problem.code == ProblemCode::ServiceOverlap {
+        // ends by itself, and the data can be saved only while the service is still running. After
+        // a failed fencing, services are down until the operator acts.
+        if matches!(self.problem.code, ProblemCode::ServiceOverlap | ProblemCode::FencingFailed) {
             return true;
         }
         // Planned work lengthens the delay of a warning, but not that of a critical problem. The

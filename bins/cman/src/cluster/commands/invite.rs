@@ -71,9 +71,10 @@ pub(super) struct InvitedJson<'a> {
 }
 
 impl Invited {
-    /// The command for the new machine.
+    /// The command for the new machine. `echo` is part of the shell, so unlike an argument of
+    /// `cman`, the invitation does not show in the list of processes.
     pub(super) fn command(&self) -> String {
-        format!("cman join {}", self.offer.line)
+        format!("echo {} | cman join -", self.offer.line)
     }
 
     pub(super) fn json(&self) -> InvitedJson<'_> {
@@ -102,8 +103,7 @@ pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
         return output::text(&format!("{}\n", offer.line));
     }
     output::message(&format!(
-        "Run this command on {name} (node id {id}). It works once, until {until}.\nTo hide \
-         it from other users there, run `cman join -`, paste it, and press Ctrl-D."
+        "Run this command on {name} (node id {id}). It works once, until {until}."
     ));
     output::text(&(invited.command() + "\n"))
 }

@@ -8,12 +8,14 @@ mod leftovers;
 use super::{key, leaving::Consequences, stop, unit};
 use crate::{
     cluster::options::{DaemonFiles, Start, Stop},
+    service::unblock,
     ui::{Answer, Common, json::Schema},
 };
 use cman_io::{
     lock_file::{LockError, LockFile},
     regular_file,
 };
+use cman_service::units::BlockList;
 use cman_tool_support::Failure;
 use leftovers::Leftovers;
 use serde::Serialize;
@@ -48,7 +50,8 @@ pub(crate) fn run(
     let uses_systemd = unit::starts_this_daemon(common, start);
     let files = daemon_files.as_ref().unwrap_or(&start.files);
     let leftovers = Leftovers::of(common, files, uses_systemd);
-    let blocked = leftovers.blocked_units();
+    let blocks = if uses_systemd { unblock::read() } else { BlockList::default() };
+    let blocked: Vec<_> = blocks.current.into_iter().map(|block| block.unit).collect();
 
     let mut question = vec![danger(&leftovers.find()?, &blocked)];
     if daemon_files.is_some() {
@@ -74,8 +77,8 @@ pub(crate) fn run(
         })?;
     }
     if uses_systemd {
-        // A systemd generator creates the blocks from a list that has just been deleted. A reload
-        // runs the generator again, which removes them.
+        // Another node may still be running the units of the services, so they stay blocked.
+        unblock::retire_all()?;
         unit::systemctl(&["daemon-reload"])?;
     }
 
@@ -117,7 +120,7 @@ fn danger(files: &[PathBuf], blocked: &[String]) -> String {
     if !blocked.is_empty() {
         let blocked = blocked.join(", ");
         lines.push(format!(
-            "It also stops and disables {blocked}. Afterwards, nothing prevents a start by hand."
+            "It also stops {blocked}, which stay blocked until you run `cman service unblock`."
         ));
     }
     lines.join("\n")
@@ -128,11 +131,12 @@ fn shown(files: &[PathBuf]) -> Vec<String> {
 }
 
 /// Stops the units of the services and of cman. The services come first, because `cman-guard`,
-/// which supervises them, exits only after they have stopped. The services are also disabled, or
-/// the next boot would start them outside the control of the cluster.
+/// which supervises them, exits only after they have stopped.
 fn stop_units(blocked: &[String]) -> Result<(), Failure> {
-    let disabled = blocked.iter().map(String::as_str).chain(OPTIONAL_UNITS);
-    for name in disabled.filter(|name| unit::is_loaded(name)) {
+    for name in blocked.iter().filter(|name| unit::is_loaded(name)) {
+        unit::systemctl(&["stop", "--", name])?;
+    }
+    for name in OPTIONAL_UNITS.into_iter().filter(|name| unit::is_loaded(name)) {
         unit::systemctl(&["disable", "--no-reload", "--now", "--", name])?;
     }
     for name in UNITS.into_iter().filter(|name| unit::is_loaded(name)) {

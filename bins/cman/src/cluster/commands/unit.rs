@@ -186,7 +186,7 @@ pub(super) fn is_loaded(unit: &str) -> bool {
     property_of(unit, "LoadState").is_some_and(|state| state == "loaded")
 }
 
-pub(super) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+pub(crate) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
     let reason = match Command::new("systemctl").args(arguments).output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),

@@ -4,7 +4,7 @@
 use super::{kill, log::connect};
 use crate::{
     cluster::render::{self, why::Story},
-    service::outages::overlap_alarms,
+    service::outages::tied_services,
     ui::{Common, output},
 };
 use cman_client::{
@@ -97,7 +97,7 @@ fn explain_service(
     let past = ServiceHistory::of_members(&service, &events).with_outages(&daemon.outages()?);
 
     // An alarm that the service has run on two nodes at once comes first.
-    let mut sentences = Vec::from_iter(overlap_alarms(&diagnosis).remove(name));
+    let mut sentences = Vec::from_iter(tied_services(&diagnosis).remove(name));
     sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, nodes));
     let is_change = |event: &_| matches!(event, Event::Service(change) if change.service == name);
     sentences.extend(last_outage(daemon, &status.node_name, is_change)?);

@@ -8,6 +8,7 @@ mod readiness;
 
 use crate::{
     fencing::{
+        doubts::{Doubts, Exchange},
         job_thread::JobThread,
         jobs::Jobs,
         request::Request,
@@ -15,8 +16,9 @@ use crate::{
     },
     ui::messages::Messages,
 };
-use cman_client::{Connection, Error, Events, Socket};
-use cman_io::clock;
+use cman_client::{Connection, Error, Events, LockSession, Socket};
+use cman_config::{GUARD_AGENT, Parsed};
+use cman_io::{clock, lock::Lock};
 use cman_replicated::fencing::{
     Decision,
     automatic::{Action, Automatic, JobOutcome},
@@ -85,6 +87,10 @@ struct Session<'scope, 'env> {
     /// The regular checks of whether this node could fence the others, and has access to its
     /// storage.
     readiness: Readiness<'scope>,
+    /// Shares what these checks have found against a fence method.
+    exchange: Exchange,
+    /// Whether the last attempt to store those findings has failed.
+    has_store_failed: bool,
 }
 
 impl<'scope, 'env> Session<'scope, 'env> {
@@ -101,7 +107,12 @@ impl<'scope, 'env> Session<'scope, 'env> {
         let config_text = daemon.configuration()?;
         let parsed = Arc::new(cman_config::parse("cluster.conf", &config_text)?);
 
-        let jobs = Jobs { request, signals, messages, own, parsed };
+        let doubts = Doubts::read(&request.run_dir);
+        let locks = LockSession::open(&request.run_dir, Socket::Admin, "fence_node")?;
+        let exchange = Exchange::new(&request.run_dir, locks, doubts.clone());
+        let doubts = Arc::new(Lock::from(doubts));
+
+        let jobs = Jobs { request, signals, messages, own, parsed, doubts };
         let readiness = Readiness::new(&jobs);
         let mut session = Self {
             scope,
@@ -112,6 +123,8 @@ impl<'scope, 'env> Session<'scope, 'env> {
             automatic: None,
             running: Vec::new(),
             readiness,
+            exchange,
+            has_store_failed: false,
         };
         session.configure(Occasion::Start);
         Ok(session)
@@ -179,6 +192,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
         let status = self.daemon.fencing_status()?;
         let now = clock::now();
         let mut is_busy = self.readiness.advance(self.scope, &self.jobs, &status);
+        self.share_doubts()?;
 
         if let Some(automatic) = &mut self.automatic {
             for (decision, job) in ended {
@@ -199,6 +213,26 @@ impl<'scope, 'env> Session<'scope, 'env> {
             ignore_refusal(self.daemon.report_fence_check(status.node, &self.readiness.report()))?;
         }
         Ok(is_busy || !status.is_synced)
+    }
+
+    /// Exchanges and stores the doubts about fence methods, before any fencing can rely on one.
+    fn share_doubts(&mut self) -> Result<(), Error> {
+        let Parsed { config, fencing, .. } = &*self.jobs.parsed;
+        let mut devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
+        if devices.all(|device| device.agent() == GUARD_AGENT) {
+            return Ok(());
+        }
+
+        let mut doubts = self.jobs.doubts.lock();
+        ignore_refusal(self.exchange.share(&mut self.daemon, self.jobs.own, &mut doubts))?;
+        let stored = self.exchange.store(doubts.clone());
+        if let Err(error) = &stored
+            && !self.has_store_failed
+        {
+            self.jobs.messages.write(&format!("Cannot store which fence methods fail: {error}."));
+        }
+        self.has_store_failed = stored.is_err();
+        Ok(())
     }
 
     fn execute(&mut self, action: Action) -> Result<(), Error> {

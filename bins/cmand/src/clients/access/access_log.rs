@@ -142,7 +142,9 @@ fn describe_classic(request: &ClassicRequest) -> Option<String> {
             format!("record that node {node} is fenced")
         }
         ClassicRequest::FenceLifted { node } => format!("unfence node {node}"),
-        ClassicRequest::SetConfigVersion { .. } => "load a new configuration".to_owned(),
+        ClassicRequest::SetConfigVersion { .. } | ClassicRequest::ProposeConfig { .. } => {
+            "load a new configuration".to_owned()
+        }
         ClassicRequest::SetDebug { .. } => "change the debug log".to_owned(),
         ClassicRequest::SetDirty => "set the dirty flag".to_owned(),
         ClassicRequest::SetExpectedVotes { votes } => format!("set the expected votes to {votes}"),

@@ -1,11 +1,12 @@
 //! Proposes a new configuration to the cluster, and waits until the members have switched to it or
-//! refused it (CF-02). It usually comes from the *operator's file*, which is this node's
+//! refused it (CF-02). It comes from a client, or from the *operator's file*, which is this node's
 //! `cluster.conf`.
 
 use super::{overridden, run_command};
 use crate::{
+    blocking::in_thread,
     clients::queue::error_replies::error_reply,
-    configuration::{difference_text::difference_text, selection::ReadFile},
+    configuration::{difference_text::difference_text, parse_content, selection::ReadFile},
     context::Context,
 };
 use cman_config::Parsed;
@@ -58,6 +59,36 @@ pub(super) fn refusal_text(reply: Reply) -> String {
     }
 }
 
+/// Handles a client's change of the configuration, which was made on top of `base_version`. No file
+/// is touched before the members have agreed, so a change that fails leaves no trace.
+pub(crate) async fn propose_content(
+    context: &Context,
+    base_version: u64,
+    content: Vec<u8>,
+) -> Reply {
+    let path = context.configuration.path().to_owned();
+    let (parsed, content) = match in_thread(move || parse_content(&path, content)).await {
+        Ok(file) => file,
+        Err(error) => {
+            let (problem, advice) = error.first_problem();
+            return error_reply(ErrorCode::Invalid, problem, advice);
+        }
+    };
+
+    let version = parsed.config.config_version;
+    let in_force = context.configuration.version();
+    if base_version != in_force || version <= in_force {
+        let text = format!("version {version} cannot follow version {in_force}, which is in force");
+        return error_reply(
+            ErrorCode::Invalid,
+            text,
+            "make the change to the present configuration",
+        );
+    }
+    tracing::info!("a client requested version {version} of the configuration");
+    propose(context, parsed, content).await.err().unwrap_or(Reply::Done)
+}
+
 /// Handles a client's request that all members use a version, by proposing the operator's file.
 /// That file must have at least the requested version. 0 means whichever version the file has.
 pub(crate) async fn set_version(context: &Context, requested_version: u64) -> Reply {
@@ -67,6 +98,19 @@ pub(crate) async fn set_version(context: &Context, requested_version: u64) -> Re
 async fn request_version(context: &Context, requested_version: u64) -> Result<(), Reply> {
     let in_force = context.configuration.version();
     let on_disk = context.configuration.read_file().await;
+
+    // The operator may have edited the file, and another change has replaced it since.
+    let replaced_edit = context.configuration.state().take_replaced_edit();
+    if let Some(kept) = replaced_edit
+        && on_disk.as_ref().is_ok_and(|(parsed, _)| parsed.config.config_version == in_force)
+    {
+        let kept = kept.display();
+        let text =
+            format!("version {in_force} has replaced the edited file, which is kept as {kept}");
+        let advice = format!("see `cman config diff {kept}`, and make the change again");
+        return Err(error_reply(ErrorCode::Invalid, text, &advice));
+    }
+
     if requested_version == in_force {
         // There is nothing to propose, so an unreadable file is no error. But the operator should
         // learn of a file that was edited without raising its version.

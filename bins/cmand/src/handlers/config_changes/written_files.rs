@@ -17,7 +17,10 @@ use crate::{
 };
 use cman_config::mark;
 use cman_io::{regular_file, replace_file};
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// Writes all three files. `switch` describes the change if the node has just switched, and is
 /// `None` otherwise.
@@ -85,6 +88,7 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     let path = context.configuration.path().to_owned();
     let version = context.configuration.version();
     let content = context.configuration.state().file_content();
+    let is_switch = earlier.is_some();
     let written = in_thread({
         let path = path.clone();
         let storage = context.configuration.storage().clone();
@@ -99,7 +103,13 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
         }
     });
 
-    let problem = written.await.err().map(|error| {
+    let written = written.await;
+    if let Ok(backup) = &written
+        && is_switch
+    {
+        context.configuration.state().set_replaced_edit(backup.clone());
+    }
+    let problem = written.err().map(|error| {
         format!(
             "version {version} of the configuration is in force, but cannot be written to {}, \
              which other programs read: {error}",
@@ -114,16 +124,16 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
 /// version stays, because it is waiting to be proposed. The exception is a file with the
 /// `overruled` text, which has lost against the configuration of another partition. A file is
 /// backed up before it is replaced, unless it has the `earlier` text, on which the cluster had
-/// agreed.
+/// agreed. Returns the path of that backup.
 fn write_unless_newer(
     path: &Path,
     version: u64,
     content: &[u8],
     earlier: Option<&[u8]>,
     overruled: Option<&[u8]>,
-) -> io::Result<()> {
+) -> io::Result<Option<PathBuf>> {
     let Some(found) = regular_file::if_exists(regular_file::read(path, u64::MAX))? else {
-        return replace_file::replace(path, None, content);
+        return replace_file::replace(path, None, content).map(|()| None);
     };
     if mark::is_same_file(&found, content) {
         // The texts differ at most in the mark, a comment which shows that a running cluster wrote
@@ -134,27 +144,26 @@ fn write_unless_newer(
         {
             tracing::info!("{} is not marked as a file of a cluster: {error}", path.display());
         }
-        return Ok(());
+        return Ok(None);
     }
 
     let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
     let file_equals =
         |text: Option<&[u8]>| text.is_some_and(|text| mark::is_same_file(text, &found));
     if found_version.as_ref().is_ok_and(|found| *found > version) && !file_equals(overruled) {
-        return Ok(());
+        return Ok(None);
     }
-    if !file_equals(earlier) {
-        back_up(path, version, &found, content)?;
-    }
-    replace_file::replace_config(path, Some(&found), content, cman_config::has_secrets(content))
+    let backup = if file_equals(earlier) { None } else { back_up(path, version, &found, content)? };
+    replace_file::replace_config(path, Some(&found), content, cman_config::has_secrets(content))?;
+    Ok(backup)
 }
 
 /// Backs up a file that was never in force, because it may contain a change that the operator wants
 /// to make again.
-fn back_up(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Result<()> {
+fn back_up(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Result<Option<PathBuf>> {
     let differences = difference_text(found, content);
     if differences.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
 
     let kept = replace_file::keep(path)?;
@@ -164,7 +173,7 @@ fn back_up(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Resul
         path.display(),
         kept.display()
     );
-    Ok(())
+    Ok(Some(kept))
 }
 
 #[cfg(test)]

@@ -156,6 +156,8 @@ fn fencing() -> Vec<Request> {
         ClassicRequest::FenceStart { node, if_lost: true },
         ClassicRequest::FenceState,
         ClassicRequest::GuardFollows { node, within_ms: 0, settings: 0 },
+        ClassicRequest::ProposeConfig { base_version: 0, content: "".into() },
+        ClassicRequest::GuardDoubts { why: "".into() },
         ClassicRequest::GuardSees { state },
     ];
     requests.map(Request::Classic).into()

@@ -23,7 +23,7 @@ use std::{
 };
 
 /// What the daemon and its helper programs keep in the state directory.
-const STATE_FILES: [&str; 12] = [
+const STATE_FILES: [&str; 14] = [
     "cluster.conf",
     "corosync.conf",
     "state",
@@ -33,12 +33,12 @@ const STATE_FILES: [&str; 12] = [
     "history",
     "outages",
     "overlaps",
+    "generations",
+    "fence-doubts",
     "panic",
     "watchdog-test",
     WITNESS_ADDRESSES,
 ];
-/// The list of the systemd units that may start only where the cluster permits it.
-const BLOCK_LIST: &str = "/etc/cluster/blocked-units";
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 
 /// The paths of the files to delete. Each also stands for its copies, such as `NAME.old`.
@@ -60,7 +60,6 @@ impl Leftovers {
         let mut all = Vec::from_iter(parsed.iter().flat_map(password_files));
         all.extend([key.to_owned(), config.to_owned()]);
         if uses_systemd {
-            all.push(BLOCK_LIST.into());
             // A copy in the state directory shows that the cluster was configured by
             // `corosync.conf`. If that file stayed, the daemon would recreate the cluster from it.
             if state_dir.join("corosync.conf").exists() {
@@ -80,17 +79,17 @@ impl Leftovers {
             all.extend(files_of_services.flatten().map(|entry| entry.path()));
         }
 
-        let run_files = [REMOVED_FILE, WITNESS_KEYS, PID_FILE_PREFIX, NOTICE_FILE];
+        let run_files = [
+            REMOVED_FILE,
+            WITNESS_KEYS,
+            PID_FILE_PREFIX,
+            NOTICE_FILE,
+            "generations",
+            "fence-doubts",
+            "accepted-disk",
+        ];
         all.extend(run_files.map(|name| common.run_dir.join(name)));
         Self(all)
-    }
-
-    /// The units in [`BLOCK_LIST`], if that is among the files to delete.
-    pub(super) fn blocked_units(&self) -> Vec<String> {
-        let list = self.0.iter().find(|path| *path == Path::new(BLOCK_LIST));
-        let list = list.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
-        let lines = list.lines().filter(|line| !line.starts_with('#'));
-        lines.filter_map(|line| line.split_whitespace().next().map(str::to_owned)).collect()
     }
 
     /// The files that exist now, including their copies.

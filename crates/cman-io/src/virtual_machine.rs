@@ -1,6 +1,6 @@
 //! Finds out whether this program runs in a virtual machine.
 
-use cman_io::child::{self, Capture, Group};
+use crate::child::{self, Capture, Group};
 use std::{
     fs,
     process::{Command, Stdio},
@@ -12,7 +12,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a hypervisor runs this kernel. A container is judged by the machine that it runs on,
 /// because it is paused together with that machine.
-pub(crate) fn is_detected() -> bool {
+#[must_use]
+pub fn is_detected() -> bool {
     ask_systemd().unwrap_or_else(|| {
         fs::read_to_string("/proc/cpuinfo").is_ok_and(|text| has_hypervisor_flag(&text))
     })

@@ -1,0 +1,84 @@
+//! `cman service unblock`, which lets systemd start units again that have belonged to a service.
+//!
+//! Such a unit stays *blocked* on every node, because it may be enabled, and would start on all of
+//! them at once (KP-50). This command ends that on one node.
+
+use super::composition::names_unit;
+use crate::{
+    cluster::commands::unit,
+    ui::{Answer, json::Schema},
+};
+use cman_io::{regular_file, replace_file};
+use cman_service::units::{BLOCK_LIST_FILE, BlockList};
+use cman_tool_support::Failure;
+use cman_verdict::words::listed;
+use serde::Serialize;
+use std::{fs, path::Path};
+
+/// The drop-in that keeps a unit blocked while the package is not installed.
+const KEPT_BLOCK: &str = "zz-cman-removed.conf";
+
+#[derive(Serialize)]
+struct Unblocked<'a> {
+    schema: Schema,
+    unblocked: &'a [String],
+}
+
+/// Unblocks the `named` units together with the others of their former services, or all units that
+/// have left their service if none is named.
+pub(crate) fn run(
+    named: &[String],
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<Answer, Failure> {
+    let file = Path::new(BLOCK_LIST_FILE);
+    let failed = |error| Failure::new(format!("Cannot change {BLOCK_LIST_FILE}: {error}."), "");
+    let old = regular_file::if_exists(fs::read(file)).map_err(failed)?;
+    let mut list = BlockList::parse(&String::from_utf8_lossy(old.as_deref().unwrap_or_default()));
+
+    let mut owners = Vec::new();
+    for name in named {
+        if list.current.iter().any(|block| names_unit(name, &block.unit)) {
+            return Err(Failure::new(
+                format!("{name} belongs to a service that this node may run."),
+                "Take it out of the service first, with `cman service set` or `remove`. If this \
+                 machine has left its cluster, run `cman reset`.",
+            ));
+        }
+        let blocks = list.former.iter().filter(|block| names_unit(name, &block.unit));
+        owners.extend(blocks.map(|block| block.owner.clone()));
+    }
+
+    let lifted =
+        list.former.extract_if(.., |block| named.is_empty() || owners.contains(&block.owner));
+    let units: Vec<_> = lifted.map(|block| block.unit).collect();
+    let json = Unblocked { schema: Schema, unblocked: &units };
+    if units.is_empty() {
+        return Ok(Answer::new("No such unit is blocked on this node.\n", json));
+    }
+
+    let names = listed(&units);
+    confirm(&format!(
+        "From now on, anybody can start {names} on this node, and a boot starts what is enabled. If \
+         another node uses the same data, that destroys it."
+    ))?;
+    replace_file::replace(file, old.as_deref(), list.to_string().as_bytes()).map_err(failed)?;
+    for unit in &units {
+        let kept = Path::new("/etc/systemd/system").join(format!("{unit}.d")).join(KEPT_BLOCK);
+        regular_file::if_exists(fs::remove_file(kept)).map_err(failed)?;
+    }
+    unit::systemctl(&["daemon-reload"])?;
+    Ok(Answer::new(format!("Unblocked on this node: {names}.\n"), json))
+}
+
+/// Marks all blocks as ones that an operator may lift, because this machine is leaving its cluster.
+pub(crate) fn retire_all() -> Result<(), Failure> {
+    let Ok(old) = fs::read_to_string(BLOCK_LIST_FILE) else { return Ok(()) };
+    let list = BlockList::default().after(&BlockList::parse(&old));
+    replace_file::replace(Path::new(BLOCK_LIST_FILE), None, list.to_string().as_bytes())
+        .map_err(|error| Failure::of(format!("Cannot change {BLOCK_LIST_FILE}: {error}.")))
+}
+
+/// The blocks of this machine.
+pub(crate) fn read() -> BlockList {
+    BlockList::parse(&fs::read_to_string(BLOCK_LIST_FILE).unwrap_or_default())
+}
