@@ -565,6 +565,7 @@ mod tests {
             include_str!("../../../testing/releases/0.4.0/settings.txt"),
             include_str!("../../../testing/releases/0.5.0/settings.txt"),
             include_str!("../../../testing/releases/0.6.0/settings.txt"),
+            include_str!("../../../testing/releases/0.8.0/settings.txt"),
         );
         let mut stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
         stored.sort_unstable();

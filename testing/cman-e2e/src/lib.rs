@@ -14,6 +14,7 @@
 //! | [`corosync`] | runs corosync in a lab, for comparison |
 //! | [`cost`] | measures the CPU time, memory and datagrams of daemons |
 //! | [`delay`] | adds latency to the network of a lab |
+//! | [`fake_agent`] | a fence agent that passes its test |
 //! | [`figure`] | a measured number and its limit |
 //! | [`history`] | checks the events of daemons against the invariants |
 //! | [`lease`] | reads until when a node may act on its quorum |
@@ -51,6 +52,7 @@ pub mod cases;
 pub mod corosync;
 pub mod cost;
 pub mod delay;
+pub mod fake_agent;
 pub mod figure;
 pub mod history;
 pub mod lease;

@@ -68,7 +68,8 @@ pub fn read(name: &str) -> Result<Vec<Section>> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name);
     let text =
         fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let sections = sections(&text);
+    // The stores of the tests have no certificate.
+    let sections = sections(&text.replace("https://nas:", "http://nas:"));
     ensure!(!sections.is_empty(), "{name} has no commands with a place");
     Ok(sections)
 }

@@ -5,6 +5,7 @@
 //! guest that runs a workload *reports* each number that it has written to the host, so the times
 //! of the reports show when a guest was able to write.
 
+use super::guides::PATIENT_READER;
 use super::{
     agent::Finished,
     guest::{Guest, NETWORKS, Report, text},
@@ -144,10 +145,12 @@ impl<'a> Cluster<'a> {
 
     /// Starts the commands of a guide that make the watchdog reset a guest, waits for the reset,
     /// and boots the guest again.
-    pub(super) fn let_watchdog_fire(&mut self, number: usize, section: &Section) -> Result<()> {
-        self.guest(number)?.agent()?.start(&section.typed(""))?;
+    pub(super) fn let_watchdog_fire(&mut self, section: &Section) -> Result<()> {
+        let Place::One(number) = section.place else { bail!("one guest is tested at a time") };
+        self.guest(number)?.agent()?.start(&format!("{PATIENT_READER}\n{}", section.typed("")))?;
         self.wait("the watchdog fires", COMMAND_MAX, |cluster| Ok(!cluster.is_on(number)))?;
-        self.boot(&[number])
+        self.boot(&[number])?;
+        self.wait_for(&[number], "cman wait --quorum --timeout 5")
     }
 
     /// Boots the members that are off.

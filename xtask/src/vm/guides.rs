@@ -21,6 +21,9 @@ pub(super) const PATIENT_READER: &str = r#"cman() {
 pub(super) const LONG_TOKEN: &str =
     r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"6000\"/>&|'" cman config edit"#;
 
+/// Makes a guest count as a physical server, whose watchdog is good for fencing.
+pub(super) const APPEAR_PHYSICAL: &str = "ln -sf /bin/false /usr/local/bin/systemd-detect-virt";
+
 /// Returns the command that changes how often the nodes poll the witness, which is a tie-breaker on
 /// shared storage.
 pub(super) fn set_poll(period: Duration) -> String {
@@ -32,6 +35,11 @@ pub(super) fn set_poll(period: Duration) -> String {
 /// blocks. The others treat their guests as physical servers.
 pub(super) fn is_for_hypervisor(section: &Section) -> bool {
     section.title.ends_with("Fence through the hypervisor")
+}
+
+/// Whether a block lets the watchdog reset its machine.
+pub(super) fn tests_watchdog(section: &Section) -> bool {
+    section.script.contains("fence watchdog --test")
 }
 
 /// Adapts the blocks to the chosen release of Debian, and puts [`PATIENT_READER`] before each.

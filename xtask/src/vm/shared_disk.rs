@@ -8,7 +8,7 @@
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR, partner_of},
     database::{DATABASE_DISK, Database, TRUST_CLIENT, database_setup, holder},
-    guides::{self, LONG_TOKEN, is_for_hypervisor},
+    guides::{self, APPEAR_PHYSICAL, LONG_TOKEN, is_for_hypervisor},
     load::{Load, MOUNT, seconds},
     scenarios::{formation::SHORT_DELAY, random::check_gfs2},
     suite::Outcome,
@@ -57,7 +57,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
-    cluster.run(&PAIR, &format!("{TRUST_CLIENT}\n{FAKE_MAIL}"))?;
+    cluster.run(&PAIR, &format!("{TRUST_CLIENT}\n{FAKE_MAIL}\n{APPEAR_PHYSICAL}"))?;
     let is_after_failure = |section: &&Section| section.title.ends_with("Test a failure");
     let after_failure =
         sections.iter().find(is_after_failure).context("the guide tests no failure")?;
@@ -66,9 +66,8 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
         if section.script.contains("witness add") {
             cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
         }
-        if section.script.contains("--test-reset") {
-            cluster.let_watchdog_fire(2, section)?;
-            cluster.run_on(2, "until cman wait --quorum --timeout 5; do sleep 1; done")?;
+        if guides::tests_watchdog(section) {
+            cluster.let_watchdog_fire(section)?;
         } else {
             cluster.follow(section)?;
         }

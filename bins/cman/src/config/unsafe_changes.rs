@@ -4,7 +4,7 @@
 //! running, and can still be changed in other ways.
 
 use super::{check::problem_text, obeyed_files};
-use crate::submit::{self, Cluster};
+use crate::submit::Cluster;
 use cman_config::{Code, Config, NodeConfig, Parsed, Step};
 use cman_tool_support::Failure;
 use cman_verdict::words::listed;
@@ -18,17 +18,17 @@ pub(super) fn refuse(
 ) -> Result<(), Failure> {
     obeyed_files::refuse_new_exposures(before, after)?;
     refuse_readable_passwords(before, after)?;
-    let Some(before) = before else { return Ok(()) };
     refuse_useless_fencing(before, after)?;
-    refuse_absent_nodes(cluster, &before.config, &after.config)
+    before.map_or(Ok(()), |before| refuse_absent_nodes(cluster, &before.config, &after.config))
 }
 
-fn refuse_useless_fencing(before: &Parsed, after: &Parsed) -> Result<(), Failure> {
-    let mut problems = submit::new_problems(&before.warnings, &after.warnings);
-    problems
-        .retain(|problem| matches!(problem.code, Code::FencingUnfit | Code::FenceMethodUseless));
-    // The text around a known problem may have changed, which does not make it a new one.
-    problems.retain(|problem| before.warnings.iter().all(|known| known.message != problem.message));
+fn refuse_useless_fencing(before: Option<&Parsed>, after: &Parsed) -> Result<(), Failure> {
+    let known = || before.iter().flat_map(|before| before.warnings.iter());
+    let mut problems: Vec<_> = after.warnings.iter().collect();
+    problems.retain(|problem| {
+        matches!(problem.code, Code::FencingUnfit | Code::FenceMethodUseless)
+            && known().all(|known| known.message != problem.message)
+    });
     if problems.is_empty() {
         return Ok(());
     }

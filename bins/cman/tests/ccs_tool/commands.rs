@@ -246,11 +246,16 @@ fn daemon(lab: &Lab, new_versions: NewVersions) -> FakeDaemon {
                 let bytes = in_force.lock().unwrap().clone().into_bytes();
                 Reply::Configuration(FileChunk { bytes, last: true })
             }
-            Request::Classic(ClassicRequest::SetConfigVersion { .. }) if accepts => {
-                *in_force.lock().unwrap() = fs::read_to_string(&file).unwrap();
+            Request::Classic(ClassicRequest::ProposeConfig { content, .. }) if accepts => {
+                let mut in_force = in_force.lock().unwrap();
+                if fs::read_to_string(&file).unwrap() != *in_force {
+                    fs::rename(&file, file.with_extension("conf.old")).unwrap();
+                }
+                *in_force = String::from_utf8(content.to_vec()).unwrap();
+                fs::write(&file, &*in_force).unwrap();
                 Reply::Done
             }
-            Request::Classic(ClassicRequest::SetConfigVersion { .. }) => {
+            Request::Classic(ClassicRequest::ProposeConfig { .. }) => {
                 let text = "node n2 has no space left".to_owned();
                 let advice = String::new();
                 Reply::Error(ErrorReply { code: ErrorCode::Invalid, text, advice })
@@ -273,7 +278,7 @@ fn commands_begin_with_the_configuration_in_force() {
 
     // The daemon refuses a change, so the local file stays as it was.
     let refused = lab.run(&["addnode", "n4"]);
-    assert!(refused.err.contains("was not changed"), "{}", refused.err);
+    assert!(refused.err.contains("no space left"), "{}", refused.err);
     assert_eq!((lab.config(), lab.file_count()), (local.clone(), 3), "with two sockets");
 
     // Start again in the same situation, with a daemon that accepts changes.
@@ -348,7 +353,7 @@ fn the_cluster_accepts_or_refuses_a_new_version() {
     for args in [&["update", "new.conf"][..], &["addnode", "n4"]] {
         let refused = lab.run(args);
         assert_eq!((refused.status, lab.config()), (1, before.clone()), "{args:?}");
-        assert!(refused.err.contains("no space left") && refused.err.contains("was not changed"));
+        assert!(refused.err.contains("no space left"));
     }
 
     // If it accepts, the file is replaced.

@@ -49,17 +49,15 @@ fn a_new_method_is_tested_and_fences_nothing() {
 }
 
 #[test]
-fn a_method_that_fails_its_test_can_be_corrected() {
+fn a_method_that_fails_its_test_is_not_stored() {
     let machine = machine();
     let failed = add(&machine, "n2 fence_power fail=status say=unreachable");
     assert_eq!(
         (failed.code, failed.out.as_str()),
         (Some(1), "n2: power-n2 (fence_power): failed\n")
     );
-    assert!(failed.err.contains("unreachable") && failed.err.contains("has been saved"));
-
-    let tested = machine.cman("fence test --json");
-    assert_eq!((tested.code, &tested.json()["works"]), (Some(1), &false.into()));
+    assert!(failed.err.contains("unreachable") && failed.err.contains("Nothing was changed"));
+    assert!(!machine.config().contains("fence_power"), "{}", machine.config());
 
     assert_eq!(add(&machine, "n2 fence_power").code, Some(0));
     assert!(!machine.config().contains("fail="), "{}", machine.config());
@@ -141,6 +139,8 @@ fn a_password_in_a_file_reaches_only_the_agent() {
     let machine = machine();
     let line = format!("n2 fence_power options_file={}", file(&machine, "options").display());
     assert!(add(&machine, &line).err.contains("cannot be read on this node"));
+    machine.write("options", "");
+    assert_eq!(add(&machine, &line).code, Some(0));
 
     // No error repeats the password, whether the file is wrong or the agent prints it.
     for (text, words) in

@@ -94,8 +94,7 @@ fn a_reset_deletes_the_passwords_of_fence_devices() {
     let machine = Machine::new().configured();
     let passwords = file(&machine, "passwords");
     machine.write("passwords", "password=secret\n");
-    // `/bin/false` fails the test of the agent, but the method is stored all the same.
-    machine.cman(&format!("fence add n1 /bin/false options_file={}", passwords.display()));
+    machine.cman(&format!("fence add n1 /bin/true options_file={}", passwords.display()));
 
     machine.cman("reset --keyfile key -y").done();
     assert!(!passwords.exists());

@@ -11,8 +11,6 @@ mod machine_files;
 #[cfg(test)]
 mod manual_times;
 #[cfg(test)]
-mod paused_machines;
-#[cfg(test)]
 #[expect(dead_code, reason = "the tests of `cman_tool` use the rest")]
 #[path = "../cman_tool/replies.rs"]
 mod replies;
@@ -26,6 +24,8 @@ mod services;
 mod support;
 #[cfg(test)]
 mod usage;
+#[cfg(test)]
+mod watchdogs;
 
 #[cfg(test)]
 impl support::Machine {

@@ -8,6 +8,8 @@
 //! page. If you reword such a sentence, change it here too.
 
 use crate::support::Machine;
+use crate::support::file;
+use std::os::unix::fs::symlink;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -38,6 +40,8 @@ impl Cluster {
         let needs_guard = agent == WATCHDOG && !settings.contains("<guard");
         let guard = if needs_guard { "<guard/>" } else { "" };
         let machine = Machine::new();
+        // The watchdog counts only on a physical machine.
+        symlink("/bin/false", file(&machine, "systemd-detect-virt")).unwrap();
         machine.write(
             "cluster.conf",
             &format!(

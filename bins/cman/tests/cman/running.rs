@@ -191,7 +191,7 @@ fn an_invitation_from_behind_nat_has_the_public_address() {
     let (machine, _) = member();
     machine.cman("key create --keyfile key").done();
     let ran = machine.cman("invite n3 --keyfile key --valid-for 1s --public-address 198.51.100.7");
-    let invitation = Invitation::parse(ran.out.strip_prefix("cman join ").expect(&ran.err));
+    let invitation = Invitation::parse(ran.out.split(' ').nth(1).expect(&ran.err));
     assert_eq!(invitation.unwrap().address.ip().to_string(), "198.51.100.7");
     assert!(machine.cman("invite n3 --votes-only").failed(1).contains("is already configured"));
 }

@@ -190,8 +190,8 @@ fn adding_the_same_thing_again_changes_nothing() {
 /// With `two_node`, both nodes keep quorum in a split. Fencing through the disk leaves the loser
 /// running, so it would keep the address.
 #[test]
-fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
-    for (agent, is_warned) in [("fence_scsi", true), ("fence_ipmilan", false)] {
+fn two_node_with_only_storage_fencing_is_refused() {
+    for (agent, is_refused) in [("fence_scsi", true), ("fence_ipmilan", false)] {
         let fence = "<fence><method name='m'><device name='d'/></method></fence>";
         let wanted = format!(
             "<cluster name='a'><cman two_node='1' expected_votes='1'/><fence_daemon automatic='1'/>\
@@ -201,11 +201,9 @@ fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
         );
         let machine = Machine::new();
         machine.write("wanted", &wanted);
-        assert_eq!(machine.cman("config apply wanted").code, Some(0));
-
-        let added = machine.cman("service add web --address 10.0.0.9");
-        assert_eq!(added.code, Some(0), "{}", added.err);
-        assert_eq!(added.err.contains("both may have the address of web"), is_warned);
+        let applied = machine.cman("config apply wanted");
+        assert_eq!(applied.code, Some(i32::from(is_refused)), "{}", applied.err);
+        assert_eq!(applied.err.contains("both keep running after a split"), is_refused);
     }
 }
 

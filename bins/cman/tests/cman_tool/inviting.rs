@@ -8,7 +8,7 @@
 
 use crate::{
     replies::{daemon, healthy, nodes},
-    support::{Machine, RequestLog, file, reply},
+    support::{Machine, file, reply},
 };
 use cman_client::ipc::{
     ClassicRequest, Message, NodesReply, Reply, Request, StatusReply, reply::FileChunk,
@@ -41,7 +41,6 @@ fn config(version: u64) -> String {
 /// The node n1 with a key, version 4 of the configuration, and a fake daemon. n2 and n3 are absent.
 struct Member {
     machine: Machine,
-    requests: RequestLog,
 }
 
 impl Member {
@@ -58,14 +57,9 @@ impl Member {
         status.links[0].port = free.local_addr().unwrap().port();
         drop(free);
 
-        let requests = RequestLog::default();
-        let log = requests.clone();
         let in_force = Mutex::new(config(4));
-        machine.start_daemon(move |request| {
-            log.record(&request);
-            answer(&status, &in_force, request)
-        });
-        Self { machine, requests }
+        machine.start_daemon(move |request| answer(&status, &in_force, request));
+        Self { machine }
     }
 
     fn config(&self) -> String {
@@ -93,8 +87,9 @@ fn answer(status: &StatusReply, in_force: &Mutex<String>, request: Request) -> V
             let bytes = in_force.lock().unwrap().clone().into_bytes();
             reply(Reply::Configuration(FileChunk { bytes, last: true }))
         }
-        Request::Classic(ClassicRequest::SetConfigVersion { .. }) => {
-            *in_force.lock().unwrap() = fs::read_to_string(&status.daemon.config_file).unwrap();
+        Request::Classic(ClassicRequest::ProposeConfig { content, .. }) => {
+            *in_force.lock().unwrap() = String::from_utf8(content.to_vec()).unwrap();
+            fs::write(&status.daemon.config_file, content).unwrap();
             reply(Reply::Done)
         }
         Request::Nodes => {
@@ -126,8 +121,7 @@ fn a_new_node_is_added_and_receives_the_files_once() {
     let member = Member::new();
     let new = Machine::new();
     let line = member.invite(NEW_NODE);
-    let request = Request::Classic(ClassicRequest::SetConfigVersion { version: 5 });
-    assert_eq!(member.requests.count(&request), 1);
+    assert!(member.config().contains("config_version=\"5\""), "{}", member.config());
 
     let accepted = new.run(&accept(&new, &line)).done();
     assert_eq!(accepted, "");
@@ -180,7 +174,6 @@ fn the_configuration_in_force_is_sent() {
     let local = config(7).replace("n3", "n9");
     fs::write(file(&member.machine, "cluster.conf"), &local).unwrap();
     let line = member.invite(NEW_NODE);
-    assert_eq!(fs::read_to_string(file(&member.machine, "cluster.conf.old")).unwrap(), local);
 
     new.run(&accept(&new, &line)).done();
     let received = fs::read_to_string(file(&new, "new/cluster.conf")).unwrap();

@@ -56,7 +56,8 @@ fn agent_gets_its_options_and_the_fencing_is_recorded() {
     assert_eq!(machine.agent_calls(), [options]);
 
     // The claim was repeated after the refusal, and then the fencing was recorded.
-    let requests = requests.lock().unwrap();
+    let mut requests = requests.lock().unwrap();
+    requests.retain(|request| *request != Request::Status);
     assert_eq!(requests.len(), 3);
     let start = ClassicRequest::FenceStart { node: NodeId::new(2).unwrap(), if_lost: false };
     assert_eq!(requests[..2], [Request::Classic(start.clone()), Request::Classic(start)]);
@@ -102,7 +103,7 @@ fn as_an_agent_it_exits_before_the_fencing_is_recorded() {
     let (record, recorded) = mpsc::channel();
     let has_ended = Mutex::new(has_ended);
     machine.start_daemon(move |request| {
-        if !matches!(request, Request::Classic(ClassicRequest::FenceStart { .. })) {
+        if matches!(request, Request::Classic(ClassicRequest::FenceSet { .. })) {
             has_ended.lock().unwrap().recv().unwrap();
             record.send(request).unwrap();
         }

@@ -19,7 +19,7 @@ mod stop;
 mod storage;
 
 use super::{Action::*, *};
-use crate::check_result::CheckFailure;
+use crate::check_result::{CheckFailure, FailureKind};
 use crate::units::{Activity, Job, ServiceUnit, UnitState};
 use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 use cman_reports::{Candidacy, ServiceReport};
@@ -69,7 +69,7 @@ fn health_check() -> ServiceCheck {
 }
 
 fn failed(text: &str) -> CheckResult {
-    Err(CheckFailure::new(crate::check_result::FailureKind::Unexplained, text))
+    Err(CheckFailure::new(FailureKind::Unexplained, text))
 }
 
 /// What happens to a service if the readiness check fails on all nodes.

@@ -106,7 +106,7 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
     // The boot wants /home, /tmp belongs to the operating system, and GFS2 is shared.
     assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
     // The operator is warned that neither /home nor `keys.service` moves with the service.
-    let [Remark::General(mount), Remark::General(helper)] = &found.remarks[..] else {
+    let [Remark::General(mount), Remark::General(helper), ..] = &found.remarks[..] else {
         panic!("{found:?}")
     };
     assert!(

@@ -20,9 +20,29 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A script that creates `/dev/watchdog` as a regular file, and runs the guard under `strace`,
-/// which makes every `ioctl` on that file succeed.
-pub const FAKE_WATCHDOG: &str = "
+macro_rules! pass_test {
+    () => {
+        r"mkdir -p /var/lib/cman; printf 'earlier-boot\n3750\n5600\n4900\n' >/var/lib/cman/watchdog-test"
+    };
+}
+
+/// A script that stores the result of a watchdog's test, as if it had passed.
+pub const PASS_TEST: &str = pass_test!();
+
+/// A script after which a machine with a [`FAKE_WATCHDOG`] counts as a virtual one.
+pub const APPEAR_VIRTUAL: &str = "ln -sf /bin/true /usr/local/bin/systemd-detect-virt";
+
+/// A script that makes a machine look like a physical server with a tested watchdog. It creates
+/// `/dev/watchdog` as a regular file, and runs the guard under `strace`, which makes every `ioctl` on
+/// that file succeed.
+pub const FAKE_WATCHDOG: &str = concat!(
+    pass_test!(),
+    r#"
+cat >/usr/local/bin/systemd-detect-virt <<'END'
+#!/bin/sh
+test "$1" != --vm && exec /usr/bin/systemd-detect-virt "$@"
+END
+chmod +x /usr/local/bin/systemd-detect-virt
 test ! -e /dev/watchdog; touch /dev/watchdog
 mkdir /etc/systemd/system/cman-guard.service.d
 cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
@@ -30,7 +50,8 @@ cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
 ExecStart=
 ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
 END
-systemctl daemon-reload; systemctl restart cman-guard";
+systemctl daemon-reload; systemctl restart cman-guard"#
+);
 
 /// A script that succeeds if the guard has decided, since the last boot, to let the watchdog reset
 /// its machine.

@@ -147,15 +147,7 @@ impl Trial<'_> {
             run.upgrade(self.package)?;
         }
 
-        let falls_back_on_watchdog =
-            settings.watchdog.is_some() && run.servers.testbed.has_own_kernels();
-        let mut plan = Plan::new(
-            self.seed,
-            actions,
-            settings.names.len(),
-            run.takeover,
-            falls_back_on_watchdog,
-        );
+        let mut plan = Plan::new(self.seed, actions, settings.names.len(), run.takeover);
         let end = Instant::now() + self.length;
         while Instant::now() < end {
             run.play(&plan.next_episode())?;

@@ -51,7 +51,6 @@ pub(super) struct Plan {
     round: Vec<Action>,
     machines: usize,
     takeover: Duration,
-    falls_back_on_watchdog: bool,
 }
 
 impl Plan {
@@ -61,16 +60,8 @@ impl Plan {
         actions: Vec<Action>,
         machines: usize,
         takeover: Duration,
-        falls_back_on_watchdog: bool,
     ) -> Self {
-        Self {
-            random: Rng::with_seed(seed),
-            actions,
-            round: Vec::new(),
-            machines,
-            takeover,
-            falls_back_on_watchdog,
-        }
+        Self { random: Rng::with_seed(seed), actions, round: Vec::new(), machines, takeover }
     }
 
     pub(super) fn next_episode(&mut self) -> Vec<Event> {
@@ -102,10 +93,7 @@ impl Plan {
     }
 
     fn later_event(&mut self, earlier: &[Event]) -> Option<Event> {
-        let fits = |action: &&Action| {
-            action.may_overlap()
-                && earlier.iter().all(|event| !self.is_known_to_lose_data(event.action, **action))
-        };
+        let fits = |action: &&Action| action.may_overlap();
         let candidates: Vec<_> = self.actions.iter().filter(fits).copied().collect();
         let action = self.random.choice(candidates)?;
 
@@ -124,17 +112,6 @@ impl Plan {
         })
     }
 
-    /// If one machine is paused while the other cannot reach the hypervisor, the other one falls
-    /// back on the watchdog, and the paused one destroys the data when it resumes. The manual says
-    /// so under "When the host does not answer" in `hypervisor.md`, so the trial does not combine
-    /// the two.
-    fn is_known_to_lose_data(&self, one: Action, other: Action) -> bool {
-        let pair = [one, other];
-        self.falls_back_on_watchdog
-            && pair.contains(&Action::LongPause)
-            && pair.contains(&Action::CablePulled)
-    }
-
     fn chance(&mut self, percent: u8) -> bool {
         self.random.u8(..100) < percent
     }
@@ -149,7 +126,7 @@ mod tests {
     const TAKEOVER: Duration = Duration::from_secs(15);
 
     fn episodes(seed: u64, count: usize) -> Vec<Vec<Event>> {
-        let mut plan = Plan::new(seed, ACTIONS.to_vec(), 2, TAKEOVER, true);
+        let mut plan = Plan::new(seed, ACTIONS.to_vec(), 2, TAKEOVER);
         (0..count).map(|_| plan.next_episode()).collect()
     }
 
@@ -176,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn events_overlap_at_every_cue_but_not_in_the_excluded_combinations() {
+    fn events_overlap_at_every_cue_but_not_with_a_backup() {
         let episodes = episodes(1, 500);
         for cue in [Cue::Start, Cue::Repair, Cue::Boot] {
             assert!(
@@ -187,7 +164,6 @@ mod tests {
         for episode in &episodes {
             let has = |action| episode.iter().any(|event| event.action == action);
             assert!(!has(Action::Backup) || episode.len() == 1, "{episode:?}");
-            assert!(!(has(Action::LongPause) && has(Action::CablePulled)), "{episode:?}");
         }
     }
 }

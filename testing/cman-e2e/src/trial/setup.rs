@@ -150,10 +150,12 @@ impl<'a> Setup<'a> {
         let settings = self.servers.settings();
         let mut takeover = Duration::ZERO;
         if settings.watchdog.is_some() {
-            let [arm, test, result] = self.blocks("Fence by the watchdog")?;
+            let [arm, test, _] = self.blocks("Fence by the watchdog")?;
             self.run_block(1, &arm.script)?;
             if self.servers.testbed.has_own_kernels() {
-                self.test_watchdog(2, test, result)?;
+                for machine in 1..=settings.names.len() {
+                    self.test_watchdog(machine, test)?;
+                }
             }
             takeover = self.promised_takeover()?;
         }
@@ -165,7 +167,7 @@ impl<'a> Setup<'a> {
     }
 
     /// Lets the watchdog reset a machine, and prints how long that took.
-    fn test_watchdog(&self, machine: usize, test: &Section, result: &Section) -> Result<()> {
+    fn test_watchdog(&self, machine: usize, test: &Section) -> Result<()> {
         let servers = self.servers;
         let boot_before = servers.boot_id(machine)?;
         // The connection breaks at the reset, so only the new boot shows whether the test has run.
@@ -180,7 +182,7 @@ impl<'a> Setup<'a> {
         })?;
 
         servers.retry(WAIT_MAX, || servers.run(machine, "cman wait --quorum --timeout 30"))?;
-        print!("{}", self.run_block(machine, &result.script)?);
+        print!("{}", self.run_block(machine, "cman-guard --test-result")?);
         Ok(())
     }
 

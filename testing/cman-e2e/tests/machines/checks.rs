@@ -22,6 +22,8 @@ const FAILS: u8 = 1;
 const NODE_FAULT: u8 = 198;
 /// The program is busy or needs an administrator, so cman only raises an alarm.
 const BUSY: u8 = 199;
+/// Another instance of the program has answered, so the service has to stay on its node.
+const WRONG_INSTANCE: u8 = 197;
 
 /// Waits until a check has this exit status. `check` includes its arguments, and `prefix` goes
 /// before it on the command line, usually to set variables.
@@ -66,7 +68,7 @@ fn expect_instance_is_checked(machines: &Machines, check: &str, unit: &str) -> R
     )?;
 
     // The service has its own process of that name, but another one has answered.
-    expect(machines, "CMAN_UNITS=other.service", check, BUSY)?;
+    expect(machines, "CMAN_UNITS=other.service", check, WRONG_INSTANCE)?;
     // The instance that answers belongs to the service.
     expect(machines, &format!("CMAN_UNITS='other.service\n{unit}.service'"), check, PASSES)?;
     // The service has no such process, so it only accompanies a program that runs on all nodes.

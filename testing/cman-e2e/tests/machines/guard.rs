@@ -35,7 +35,7 @@ KillMode=process
 WantedBy=multi-user.target
 END
 systemctl daemon-reload; systemctl restart cman-guard; systemctl enable --now database
-guard='<guard watchdog="/run/cman-guard/dog" programs="/usr/bin/database"/>'
+guard='<guard risk_data_loss="1" watchdog="/run/cman-guard/dog" programs="/usr/bin/database"/>'
 EDITOR="sed -i 's|</cluster>|$guard&|'" ccs_tool edit"#;
 
 /// Drops all incoming packets.

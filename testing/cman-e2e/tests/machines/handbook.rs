@@ -79,7 +79,7 @@ pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
 /// Whether a block tests the watchdog by letting it reset the machine, or reads the result of that
 /// test. Such blocks are skipped, because the watchdog of a container is only a file.
 pub(crate) fn tests_the_watchdog(step: &Step) -> bool {
-    step.section.script.contains("cman-guard --test-")
+    step.section.script.contains(" --test")
 }
 
 /// The first line that a page shows and a command did not print. `...` stands for any text.

@@ -9,6 +9,7 @@ use crate::{cluster, installed};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
+    fake_agent,
     machines::{Machines, shared_disk::SharedDisk},
     timeout::TIMEOUT,
 };
@@ -25,12 +26,10 @@ fn one_node() -> Result<Machines> {
 }
 
 /// Adds a dummy fence method, because a service with a mount or an agent needs one even in a
-/// cluster of one node. The command fails, because its test of the agent does, but the method is
-/// saved anyway.
+/// cluster of one node.
 fn add_fence_method(machines: &Machines) -> Result<()> {
-    machines.run(1, "install /bin/true /usr/sbin/fence_true")?;
-    machines.run(1, "! cman --yes fence add n1 fence_true")?;
-    Ok(())
+    fake_agent::install(&machines.path(1, "usr/sbin")?)?;
+    machines.run(1, "cman --yes fence add n1 fence_fake").map(drop)
 }
 
 #[test]

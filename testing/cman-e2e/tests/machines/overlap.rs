@@ -1,4 +1,5 @@
-//! Tests what happens when a machine is paused together with its watchdog, and later resumes.
+//! Tests what happens when a machine that counts as a physical server is paused together with its
+//! watchdog, and later resumes.
 //!
 //! The other nodes count it as fenced, and start its service elsewhere. When it resumes, the
 //! service runs twice, which is called an *overlap*. cman cannot prevent that, but must kill the
@@ -56,10 +57,6 @@ const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
 const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
     ! journalctl -b -n 30 -t systemd -t cman-services >&2";
 
-/// Answers the question of `cman service restart` with no. It asks only at a terminal, which
-/// `script` provides.
-const DECLINE_RESTART: &str = "echo n | script -qc 'cman service restart db' /dev/null";
-
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
 
 fn wait_for_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
@@ -88,11 +85,14 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     machines.run(1, IS_LEFT_MOUNTED)?;
     machines.run(1, HAS_NOT_RESTARTED)?;
 
-    // The commands that could touch the service mention the overlap.
+    // The commands that could touch the service mention the overlap, or are refused.
     wait_for_alarm(&machines, 2, ALARM)?;
     expect_words(&machines.run(2, "cman why db")?, &[ALARM])?;
     expect_words(&machines.run(2, "cman service rebalance 2>&1")?, &["may have run twice"])?;
-    expect_words(&machines.run(2, DECLINE_RESTART)?, &[ALARM, "Nothing was done"])?;
+    for command in ["service restart db", "service stop db", "node drain n2"] {
+        let refusal = machines.run(2, &format!("! cman --yes {command} 2>&1"))?;
+        expect_words(&refusal, &[ALARM, "Nothing was changed"])?;
+    }
     wait_for_alarm(&machines, 2, "writer may have run on n1 and another node")?;
 
     // The alarm outlasts the reset of the old node.

@@ -238,7 +238,10 @@ fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result
     symlink(cluster.node(1)?.program("cman-guard"), watchdog.with_file_name("fence_cman"))?;
 
     // No guard runs yet, so the command changes the configuration, but then fails.
-    let line = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
+    let line = format!(
+        "fence watchdog /no/program --risk-data-loss --yes --device {}",
+        watchdog.display()
+    );
     let words = ["is in force", "The guard of n3 holds no watchdog"];
     refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, EXIT_ERROR, &words)?;
     cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {

@@ -23,6 +23,7 @@ use cman_e2e::{
     attempt::{EXIT_ERROR, EXIT_TIMED_OUT, EXIT_WARNING, bounded, expect_words, printed, refused},
     cluster::{Forbidden, now_ns},
     conf::Conf,
+    fake_agent,
     watch::Watch,
     witness::{BOUND, Kind, Process, WitnessCluster},
 };
@@ -363,8 +364,8 @@ fn begin_without_options_asks_for_confirmation_at_a_terminal() -> Result<()> {
 fn fence_and_confirm_off_say_that_they_wait_for_a_dead_member() -> Result<()> {
     let web = WebCluster::three()?;
     let fixture = &web.fixture;
-    // The agent has no metadata, so its test may fail. The device is saved even then.
-    bounded(&mut fixture.cman(1, "fence add n3 true")?, BOUND)?;
+    let agent = fake_agent::install(fixture.cluster.lab().directory())?;
+    fixture.run(1, &format!("fence add n3 {agent}"))?;
     web.begin(1)?;
     fixture.cluster.node(3)?.pause()?;
     for node in [1, 2] {
@@ -517,8 +518,9 @@ fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     )?;
     web.fixture.run(1, "maintenance begin --service web")?;
 
-    // The fence agent `false` always fails, so the fencing of n3 never ends.
-    refused(&mut web.fixture.cman(1, "fence add n3 false")?, EXIT_ERROR, &["has been saved"])?;
+    // The fence agent always fails, so the fencing of n3 never ends.
+    let agent = fake_agent::install(web.fixture.cluster.lab().directory())?;
+    web.fixture.run(1, &format!("fence add n3 {agent} fails=1"))?;
     web.fixture.power_off(3)?;
     web.wait_for_status(1, &["confirm-off n3"])?;
     refused(&mut web.fixture.cman(1, "maintenance begin")?, EXIT_ERROR, &["cannot begin while"])

@@ -19,6 +19,7 @@ use cman_e2e::{
     cases::{Scale, WatchedCluster},
     cluster::Cluster,
     conf::Conf,
+    fake_agent,
     lab::Lab,
     timeout::TIMEOUT,
     witness::{Kind, WitnessCluster},
@@ -128,9 +129,9 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
     let mut cluster = Cluster::in_lab(Lab::new(2)?, &conf.to_xml(), &binaries::programs()?)?;
     [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    let agent = fake_agent::install(cluster.lab().directory())?;
     for node in ["n1", "n2"] {
-        // The command fails, because the agent does not pass its test, but the method is saved.
-        cman(&cluster, 1, &format!("fence add {node} /bin/false"))?.output()?;
+        done(&cluster, 1, &format!("fence add {node} {agent} fails=1"))?;
     }
 
     // Both nodes die, and only n2 comes back.

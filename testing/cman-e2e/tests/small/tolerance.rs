@@ -58,24 +58,25 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
 }
 
 /// A *guard* is the program that feeds a node's watchdog, and promises the cluster that the node
-/// stops within a certain time after it has lost quorum (FR-09). On a virtual machine, the
+/// stops within a certain time after it has lost quorum (FR-09). The
 /// watchdog's timeout must outlast a tolerated pause, so it changes with the tolerance.
 #[test]
-fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
+fn the_watchdogs_follow_the_tolerance() -> Result<()> {
     let cluster = &WatchedCluster::of(&Conf::new(3))?.cluster;
     let directory = cluster.lab().directory();
     let watchdog = directory.join("watchdog");
     fs::write(&watchdog, "")?;
     symlink(cluster.node(1)?.program("cman-guard"), directory.join("fence_cman"))?;
-    // This stand-in says that the machine is virtual, whatever runs the test.
-    symlink("/bin/true", directory.join("systemd-detect-virt"))?;
     let run = |line: &str| anyhow::Ok(printed(&bounded(&mut cman(cluster, 1, line)?, TIMEOUT)?));
 
     done(cluster, 1, "config tolerate 5s")?;
     // A guard exits if the configuration has no `<guard>`. So the command first adds that element,
     // and gives up waiting for the guards. The test then starts them, and repeats the command.
-    let set_up = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
-    let words = ["is now 6 s", "takes about 15 s", "a pause of a virtual machine can destroy"];
+    let set_up = format!(
+        "fence watchdog /no/program --risk-data-loss --yes --device {}",
+        watchdog.display()
+    );
+    let words = ["is now 6 s", "takes about 15 s"];
     expect_words(&run(&format!("{set_up} --timeout 1"))?, &words)?;
     cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {
         let mut files = cluster.nodes().map(|node| fs::read_to_string(node.config()));
@@ -84,7 +85,7 @@ fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     let mut guards =
         cluster.nodes().map(|node| guard(node, &watchdog)).collect::<Result<Vec<_>>>()?;
     expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
-    expect_words(&run("config explain")?, &["6 s of the watchdog", "Paused virtual machines"])?;
+    expect_words(&run("config explain")?, &["6 s of the watchdog"])?;
 
     // The watchdog's timeout stays one second above the tolerance.
     expect_words(&run("config tolerate 10s")?, &["is now 11 s", "5 s slower"])?;

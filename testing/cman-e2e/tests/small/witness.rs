@@ -26,6 +26,7 @@ use cman_e2e::{
     cluster::now_ns,
     command::run,
     conf::Conf,
+    fake_agent,
     witness::{BOUND, Kind, WitnessCluster},
 };
 use std::{fs, thread::sleep, time::Duration};
@@ -238,9 +239,8 @@ fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> R
 #[test]
 fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    // Give n1 a fence method. The command fails, because the agent does not pass its test, but the
-    // method is saved.
-    fixture.cman(1, "fence add n1 /bin/false")?.output()?;
+    let agent = fake_agent::install(fixture.cluster.lab().directory())?;
+    fixture.run(1, &format!("fence add n1 {agent} fails=1"))?;
 
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     fixture.power_off(1)?;

@@ -80,9 +80,8 @@ pub(super) fn set_up(pair: &mut DrbdPair<'_, '_>, has_default_timeouts: bool) ->
         let began = Instant::now();
         if section.title == WITNESS && !has_default_timeouts {
             add_patient_witness(pair, &section)?;
-        } else if section.script.contains("--test-reset") {
-            pair.cluster.let_watchdog_fire(2, &section)?;
-            pair.wait_for(2, "cman wait --quorum --timeout 5")?;
+        } else if guides::tests_watchdog(&section) {
+            pair.cluster.let_watchdog_fire(&section)?;
         } else {
             pair.cluster.follow(&section)?;
         }

@@ -68,9 +68,9 @@ fn follow(pair: &mut HostedPair<'_, '_>, step: &Section) -> Result<()> {
     } else if step.script.contains("service add db") {
         let script = step.script.replace("--check-port", &format!("{RARE_CHECKS} --check-port"));
         pair.cluster.follow(&Section { script, ..step.clone() })
-    } else if step.script.contains("--test-reset") {
-        pair.cluster.let_watchdog_fire(2, step)?;
-        pair.cluster.run_on(2, "until cman wait --quorum --timeout 5; do sleep 1; done").map(drop)
+    } else if step.title.contains("watchdog") {
+        // These steps are only for physical servers.
+        Ok(())
     } else if step.script.contains("cman service list") {
         // The guide tests a failover by cutting the power of n1.
         pair.wait_until_ready()?;

@@ -10,8 +10,10 @@
 //! | `guide` | the set-up by the commands of the guide |
 //! | `pair` | the fixture: the guests and their database |
 //! | `hypervisor` | the successor waits until the paused machine is off |
+//! | `cable` | nobody takes over while the hypervisor cannot be reached |
 //! | `watchdog` | the paused machine resumes, and the operator is told in time |
 
+mod cable;
 mod guide;
 mod hypervisor;
 mod pair;
@@ -38,8 +40,13 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
         run: hypervisor::run,
     },
     Scenario {
+        name: "cable",
+        about: "five times, a machine is paused while the other cannot reach the hypervisor",
+        run: cable::run,
+    },
+    Scenario {
         name: "watchdog",
-        about: "with only the watchdog, five machines resume after a takeover, and raise the alarm",
+        about: "with --risk-data-loss, five machines resume after a takeover, and raise the alarm",
         run: watchdog::run,
     },
 ];

@@ -97,6 +97,12 @@ impl<'a, 'b> HostedPair<'a, 'b> {
         self.cluster.wait_for(&[guest], "cman service start db")
     }
 
+    /// Gives the guests their watchdogs, which the guide leaves out for virtual machines.
+    pub(super) fn load_watchdog_driver(&mut self) -> Result<()> {
+        let load = "modprobe i6300esb; echo i6300esb >/etc/modules-load.d/watchdog.conf; sync";
+        self.cluster.run(&PAIR, load).map(drop)
+    }
+
     /// Prints the state of the two guests.
     pub(super) fn print_state(&mut self) {
         self.cluster.print_state(&PAIR, DIAGNOSTICS);

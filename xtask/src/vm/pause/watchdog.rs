@@ -1,5 +1,5 @@
-//! If a virtual machine is fenced only by its watchdog, a pause stops the watchdog too. The machine
-//! then resumes beside its successor, and both use the disk. That is called an *overlap*.
+//! With `--risk-data-loss`, a virtual machine is fenced by its watchdog, which a pause stops too. The
+//! machine then resumes beside its successor, and both use the disk. That is called an *overlap*.
 //!
 //! cman cannot prevent it. This scenario checks that cman does not make the damage worse by an
 //! orderly stop, which would write stale data, and that it raises an alarm and mails an alert while
@@ -21,7 +21,8 @@ const ROUNDS: usize = 5;
 /// How long the successor writes before the paused machine resumes.
 const HEAD_START: Duration = Duration::from_secs(5);
 
-const REMOVE_HYPERVISOR: &str = "for node in n1 n2; do
+const RISK_DATA: &str = "cman --yes fence watchdog --risk-data-loss --timeout 2m
+for node in n1 n2; do
     if cman fence list | grep virsh-$node; then cman --yes fence remove $node virsh-$node; fi
 done";
 
@@ -54,7 +55,8 @@ const ALARM: &str = "service-overlap";
 const CRITICAL: u8 = 2;
 
 pub(super) fn run(pair: &mut HostedPair<'_, '_>) -> Outcome {
-    pair.cluster.run_on(1, REMOVE_HYPERVISOR)?;
+    pair.load_watchdog_driver()?;
+    pair.cluster.run_on(1, RISK_DATA)?;
     for round in 1..=ROUNDS {
         let result = pause_and_recover(pair).with_context(|| format!("round {round}"))?;
         println!("  round {round}: {result}");
@@ -81,11 +83,14 @@ fn pause_and_recover(pair: &mut HostedPair<'_, '_>) -> Outcome {
 
     let dump = format!("{AS_POSTGRES}/pg_dumpall >/root/dump\n{ROWS_OF_DUMP}");
     let rows = pair.check_rows_in(successor, &dump).context("in the dump of the successor")?;
+    clear_alarm(pair, successor)?;
     pair.stop_database(successor)?;
     let file_system = if pair.check_file_system(successor).is_ok() { "clean" } else { "damaged" };
     pair.cluster.run_on(successor, NEW_FILE_SYSTEM)?;
-    pair.start_database(successor)?;
-    clear_alarm(pair, successor)?;
+    pair.cluster.wait_for(
+        &[successor],
+        &format!("cman --yes service start db --accept-disk n{successor}"),
+    )?;
 
     let order = if is_early { "before" } else { "after" };
     Ok(format!(
@@ -166,7 +171,7 @@ fn wait_for_alert(pair: &mut HostedPair<'_, '_>, alarm: &str) -> Result<()> {
     })
 }
 
-/// Checks that the alarm has lasted through the repair, and that `cman service clear` ends it.
+/// Checks that the alarm has lasted until now, and that `cman service clear` ends it.
 fn clear_alarm(pair: &mut HostedPair<'_, '_>, guest: usize) -> Result<()> {
     ensure!(find_alarm(pair, guest)?.is_some(), "the alarm has ended before it was cleared");
     pair.cluster.run_on(guest, "cman --yes service clear db")?;

@@ -15,7 +15,7 @@ const JITTER: Duration = Duration::from_secs(5);
 
 /// Replaces fencing at the storage by the watchdog. Without `<unfence>`, the nodes keep their SCSI
 /// keys, but no longer spend processor time on checking them.
-const USE_WATCHDOG: &str = r#"cman --yes fence watchdog --timeout 1m
+const USE_WATCHDOG: &str = r#"cman --yes fence watchdog --risk-data-loss --timeout 1m
     cman --yes fence remove n1 san
     cman --yes fence remove n2 san
     EDITOR="sed -i '/<unfence>/,\|</unfence>|d'" cman config edit"#;

@@ -102,7 +102,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
 /// Runs the guide's test of a watchdog on the third guest, and returns what it prints.
 fn test_watchdog(cluster: &mut Cluster<'_>) -> Result<String> {
     let [fire, result] = &guard::guide_step('3')?[..] else { bail!("the test has two blocks") };
-    cluster.let_watchdog_fire(VOTER, fire)?;
+    cluster.let_watchdog_fire(fire)?;
     cluster.run_on(VOTER, WAIT_UNTIL_HEALTHY)?;
     Ok(cluster.run_on(VOTER, &result.typed(""))?.trim().to_owned())
 }

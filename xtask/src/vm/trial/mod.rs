@@ -65,8 +65,6 @@ pub(crate) enum Fencing {
 pub(crate) enum Control {
     /// PostgreSQL has `fsync=off`; a power cut loses rows
     NoFsync,
-    /// Only the watchdog fences; a long pause gives two writers
-    WatchdogOnly,
     /// Fencing takes a minute; a package that does not wait for it gives two writers
     SlowFencing,
 }
@@ -198,12 +196,8 @@ fn machines_file(fencing: Fencing, control: Option<Control>) -> Result<String> {
 
     let settings = match (fencing, control) {
         (Fencing::San, _) => san_settings.to_owned(),
-        (Fencing::Hypervisor, Some(Control::WatchdogOnly)) => {
-            settings.split("fencing =").next().unwrap_or_default().to_owned()
-        }
-        // A watchdog would reset the lost machine before the fence device acts.
         (Fencing::Hypervisor, Some(Control::SlowFencing)) => {
-            settings.replace("watchdog =", "# watchdog =").replace(" plug=", " delay=60 plug=")
+            settings.replace(" plug=", " delay=60 plug=")
         }
         (Fencing::Hypervisor, _) => settings.to_owned(),
     };
@@ -234,18 +228,16 @@ mod tests {
 
     #[test]
     fn the_examples_of_the_manual_are_valid_files() {
-        for (fencing, control, has_fence_devices, has_watchdog) in [
-            (Fencing::Hypervisor, None, true, true),
-            (Fencing::Hypervisor, Some(Control::WatchdogOnly), false, true),
-            (Fencing::Hypervisor, Some(Control::SlowFencing), true, false),
-            (Fencing::San, None, true, false),
+        for (fencing, control) in [
+            (Fencing::Hypervisor, None),
+            (Fencing::Hypervisor, Some(Control::SlowFencing)),
+            (Fencing::San, None),
         ] {
             let file = tempfile::NamedTempFile::new().unwrap();
             fs::write(&file, machines_file(fencing, control).unwrap()).unwrap();
 
             let machines = SshMachines::read(file.path()).unwrap();
-            assert_eq!(machines.settings().fencing.is_some(), has_fence_devices);
-            assert_eq!(machines.settings().watchdog.is_some(), has_watchdog);
+            assert!(machines.settings().fencing.is_some());
         }
     }
 }

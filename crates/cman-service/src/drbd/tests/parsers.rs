@@ -137,13 +137,18 @@ fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
 /// With `ko-count 0`, a hanging standby blocks all writes. With a long `ping-int`, DRBD notices a
 /// dead peer too late (DR-02).
 #[test]
-fn settings_that_make_a_fault_worse_are_warnings() {
+fn a_setting_that_makes_a_fault_worse_is_unsafe_only_if_it_risks_data() {
     // In the sample, `ko-count` is 7, and `ping-int` is 1 s.
-    let with = |old, new| risky_running_settings(&RUNNING_SETTINGS.replace(old, new)).concat();
     assert_eq!(risky_running_settings(RUNNING_SETTINGS), [""; 0]);
-    assert!(with("\t7; # default", "\t0;").contains("`ko-count 0;`"));
-    assert_eq!(with("\t1; # seconds", "\t10;"), "", "that is the default of `ping-int`");
-    assert!(with("\t1; # seconds", "\t20;").contains("needs 21 s to notice a dead peer"));
+    let without_limit = RUNNING_SETTINGS.replace("\t7; # default", "\t0;");
+    assert!(risky_running_settings(&without_limit).concat().contains("`ko-count 0;`"));
+
+    let with_ping = |interval| {
+        unsafe_running_settings(&RUNNING_SETTINGS.replace("\t1; # seconds", interval), "r0")
+            .concat()
+    };
+    assert_eq!(with_ping("\t10;"), "", "that is the default of `ping-int`");
+    assert!(with_ping("\t20;").contains("needs 21 s to notice a dead peer"));
 }
 
 /// cman supports only the driver of DRBD 8.4, which works with the tools of version 9 (DR-02).

@@ -8,7 +8,7 @@
 //! the given processes and mounts, and checks that the two nodes never had one of them at the same
 //! time. In the scripts, `unit FILE LINE...` writes a unit file.
 
-use super::service_cluster::{OPERATOR, PAIR, ServiceCluster};
+use super::service_cluster::{OPERATOR, ServiceCluster};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
 
@@ -41,11 +41,11 @@ const ATTEMPTS: [&str; 6] = [
 
 #[test]
 fn nothing_starts_on_a_standby() -> Result<()> {
-    let cluster = ServiceCluster::new()?;
+    let cluster = ServiceCluster::with_fencing()?;
     let _disk = SharedDisk::attach(&cluster.machines)?;
     cluster.test(|cluster| {
         cluster.prepare(UNITS)?;
-        let printed = cluster.add("db", "--unit redis-server --fencing off")?;
+        let printed = cluster.add("db", "--unit redis-server")?;
         // Only a start on n2 after this point counts.
         cluster.run(2, "rm -f /var/lib/redis/started")?;
 
@@ -113,7 +113,7 @@ const IS_NOT_BLOCKED: &str =
 
 #[test]
 #[ignore = "takes minutes"]
-fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()> {
+fn a_block_outlasts_an_installation_and_can_be_lifted_by_hand() -> Result<()> {
     ServiceCluster::new()?.test(|cluster| {
         // The block survives an installation of the package. n3 is not one of the service's nodes,
         // so it has no block.
@@ -132,24 +132,10 @@ fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()>
         cluster.wait_until(2, "systemctl show --property=DropInPaths redis-server | grep cman")?;
         cluster.run(2, IS_BLOCKED)?;
 
-        // A stopped service stays blocked, and a removed one does not.
         cluster.cman("service stop db")?;
         cluster.run(1, IS_BLOCKED)?;
-        cluster.cman("service remove db")?;
-        cluster.machines.run_on(&PAIR, IS_NOT_BLOCKED)?;
-
-        // A node that is removed from the cluster loses its blocks.
-        cluster.cman("service add db --unit redis-server --fencing off --nodes 'n3,*'")?;
-        cluster.wait_for_standby("db")?;
-        cluster.run(2, IS_BLOCKED)?;
-        cluster.cman("--yes node remove n2")?;
-        cluster.wait_until(2, IS_NOT_BLOCKED)?;
-
-        // So does a node from which cman is uninstalled.
-        cluster.run(1, IS_BLOCKED)?;
-        cluster.run(1, &format!("dpkg --remove cmand && {IS_NOT_BLOCKED}"))?;
         // Without a block, this test has started Redis on both nodes.
         cluster.forget_overlap("redis-server");
-        cluster.run(1, "dpkg --purge cmand && test ! -e /etc/cluster/blocked-units")
+        Ok(())
     })
 }

@@ -117,7 +117,7 @@ impl ServiceCluster {
     /// Adds a service that prefers n1, and waits until it has a standby. Returns what the command
     /// has printed.
     pub(super) fn add(&self, service: &str, options: &str) -> Result<String> {
-        let printed = self.cman(&format!("service add {service} --nodes n1,n2 {options}"))?;
+        let printed = self.cman(&format!("--yes service add {service} --nodes n1,n2 {options}"))?;
         self.wait_for_standby(service)?;
         Ok(printed)
     }

@@ -102,7 +102,8 @@ fn an_upgraded_instance_outside_the_service_raises_an_alarm_and_keeps_serving() 
         pair.database.wait_for_row()?;
         let mut session = pair.database.open_session()?;
 
-        expect_alarm(pair, "needs an administrator")?;
+        expect_alarm(pair, "wrong instance")?;
+        pair.run(1, "! cman config explain --without n1 && ! cman --yes node drain n1")?;
         pair.run(1, "journalctl -u cman-services | grep 'not in a unit of the service'")?;
         sleep(AFTER_FAILURES);
         session.check()?;

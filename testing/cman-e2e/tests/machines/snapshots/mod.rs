@@ -33,17 +33,6 @@ const SLOW_START: &str = r#"mkdir /etc/systemd/system/nginx.service.d
         >/etc/systemd/system/nginx.service.d/slow.conf
     systemctl daemon-reload"#;
 
-/// Some warnings appear only on virtual machines. The output must not depend on the host of the
-/// test, so all machines pretend to be virtual.
-const APPEAR_VIRTUAL: &str = "ln -s /bin/true /usr/local/bin/systemd-detect-virt";
-
-/// Machines with the package, which share a directory.
-fn boot(count: usize) -> Result<Machines> {
-    let machines = installed_with_shared_directory(count)?;
-    machines.run_on(&machines.all(), APPEAR_VIRTUAL)?;
-    Ok(machines)
-}
-
 /// Runs `cman init` on n1, and the commands that it prints on the other machines.
 fn create_cluster(machines: &Machines, arguments: &str) -> Result<()> {
     let joins = machines.run(1, &format!("cman init {arguments} | grep 'cman join'"))?;
@@ -61,7 +50,7 @@ fn wait_for(machines: &Machines, machine: usize, command: &str, pattern: &str) -
 
 #[test]
 fn three_nodes_with_fence_devices() -> Result<()> {
-    let machines = boot(3)?;
+    let machines = installed_with_shared_directory(3)?;
     create_cluster(&machines, "alpha n1 n2 n3")?;
     for machine in machines.all() {
         let agent = machines.path(machine, "usr/sbin/fence_mock")?;
@@ -101,7 +90,7 @@ fn three_nodes_with_fence_devices() -> Result<()> {
 /// third vote.
 #[test]
 fn a_pair_with_a_witness_and_watchdogs() -> Result<()> {
-    let machines = boot(2)?;
+    let machines = installed_with_shared_directory(2)?;
     machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
     machines.run(1, "echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf")?;
     machines.run(2, SLOW_START)?;

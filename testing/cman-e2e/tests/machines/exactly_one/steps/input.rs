@@ -114,7 +114,10 @@ fn change_an_agent(cluster: &ServiceCluster) -> Result<()> {
         "set web --agent 'lab:daemon program=bad'",
         "with its previous steps again",
     )?;
-    expect_words(&cluster.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
+    expect_words(
+        &cluster.cman("--yes service set web --agent Dummy")?,
+        &["consists of agent Dummy."],
+    )
 }
 
 /// Adds the service `db`, with special characters in a parameter and in its directory. Its agent

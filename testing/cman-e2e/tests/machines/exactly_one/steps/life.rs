@@ -203,7 +203,7 @@ fn change_and_remove(cluster: &ServiceCluster) -> Result<()> {
     cluster.run(1, &format!("dpkg --remove cmand && {NO_FILES}"))?;
     cluster.expect_only_on(2, &traces)?;
 
-    expect_words(&cluster.cman("--yes service remove db")?, &["database.service will start"])?;
+    expect_words(&cluster.cman("--yes service remove db")?, &["cman service unblock"])?;
     ensure!(
         !traces.iter().any(|trace| cluster.has_trace(2, trace)),
         "a step has outlived its service"

@@ -185,8 +185,9 @@ fn real_agents_and_file_systems_survive_a_move_a_crash_and_a_cut() -> Result<()>
 fn luns_keep_their_serial_numbers(cluster: &ServiceCluster) -> Result<()> {
     let show = "tgtadm --mode target --op show | grep -e 'LUN: ' -e 'SCSI ID' -e 'SCSI SN'";
     let before = cluster.machines.run(1, show)?;
-    cluster
-        .cman(&format!("service set san --mount /dev/san:/srv/san --agent Dummy {ISCSI_STEPS}"))?;
+    cluster.cman(&format!(
+        "--yes service set san --mount /dev/san:/srv/san --agent Dummy {ISCSI_STEPS}"
+    ))?;
     cluster.move_to("san", 1)?;
     let after = cluster.machines.run(1, show)?;
     ensure!(before.contains("san-4") && before == after, "{before}\nhas become\n{after}");

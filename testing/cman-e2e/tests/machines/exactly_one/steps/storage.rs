@@ -73,7 +73,9 @@ fn move_a_btrfs_with_two_devices(cluster: &ServiceCluster) -> Result<()> {
     ensure!(!cluster.has_trace(2, "/srv/db"), "the file system has outlived its service");
 
     // A stopped service still owns its file system, and the data has survived all of this.
-    cluster.cman("service set db --mount /dev/spare:/srv/db:btrfs:device=/dev/one,subvol=data")?;
+    cluster.cman(
+        "--yes service set db --mount /dev/spare:/srv/db:btrfs:device=/dev/one,subvol=data",
+    )?;
     let second = cluster.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
     expect_words(&second, &["has the same btrfs as /dev/spare, which the service db mounts"])?;
     cluster.run(
