@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod doubts;
 mod fence_service;
 pub mod recovery;
 mod takeover;

@@ -79,3 +79,14 @@ pub(super) fn is_accepted(run_dir: &Path, book: &Book, service: &str, directory:
     accepted
         .is_some_and(|accepted| accepted.get(service, directory) == book.get(service, directory))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_file_of_a_release_opens() {
+        let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/releases/0.8.0");
+        assert_eq!(read(&samples).get("db", "/srv/db").unwrap().mark.identity, 7);
+    }
+}

@@ -114,8 +114,14 @@ pub(crate) fn check_unit(run_dir: &Path, unit: &str) -> crate::Result<()> {
         if !units.iter().any(|member| member == unit) {
             continue;
         }
-        for Entry { mount, .. } in mounts::own_table()? {
-            if mount.device.starts_with("/dev/") && units.contains(&mount_unit(&mount.directory)) {
+        let table = mounts::own_table()?;
+        let moves = |entry: &&Entry| units.contains(&mount_unit(&entry.mount.directory));
+        // A bind mount of a local directory shows the device of a file system that stays here.
+        let is_local = |device: &str| {
+            table.iter().any(|entry| entry.mount.device == device && !entry.mount.can_move())
+        };
+        for Entry { mount, .. } in table.iter().filter(moves) {
+            if mount.is_on_disk() && !is_local(&mount.device) {
                 check_and_mark(run_dir, &service, &mount.directory, None)
                     .map_err(|problem| format!("{}: {problem}", mount.directory))?;
             }

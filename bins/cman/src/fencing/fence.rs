@@ -12,7 +12,7 @@ use crate::fencing::{
     agent_runs::{AgentRunner, describe},
     claim::Claim,
     coverage::{self, Coverage},
-    doubts::{Doubts, MethodId},
+    doubts,
     plan::{self, Step},
     record::Fencing,
     report::StepReport,
@@ -107,7 +107,7 @@ impl<'a> AgentRunner<'a> {
         if let Some(Coverage::Incomplete(gap)) = coverage::of(self.target, method) {
             return Some(gap);
         }
-        Doubts::read(&self.request.run_dir).about(MethodId::of(self.target, method)).cloned()
+        doubts::read(&self.request.run_dir).about(doubts::method_id(self.target, method)).cloned()
     }
 
     /// Shows how the node would be fenced. Only descriptions are requested from agents.

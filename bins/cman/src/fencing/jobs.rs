@@ -12,7 +12,7 @@ use crate::{
         agent_runs::AgentRunner,
         claim::{self, Claim},
         coverage::{self, Coverage},
-        doubts::{Doubts, MethodId},
+        doubts::method_id,
         job_thread::JobThread,
         report::Report,
         request::Request,
@@ -26,6 +26,7 @@ use crate::{
 };
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, Parsed};
+use cman_failover_plan::doubts::Doubts;
 use cman_io::{lease_page::LeaseReader, lock::Lock};
 use cman_quorum::ResetWait;
 use cman_replicated::fencing::{
@@ -188,7 +189,7 @@ impl Jobs<'_> {
             Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
         };
 
-        let id = MethodId::of(target, method);
+        let id = method_id(target, method);
         let mut runner = self.runner(target, SILENT);
         let mut is_confirmed = false;
         let problem = devices.iter().find_map(|device| {
@@ -229,7 +230,7 @@ impl Jobs<'_> {
 
     /// Checks whether a method with reservations covers the shared disks, and records the result.
     fn check_coverage(&self, target: &Target, method: &FenceMethod) {
-        let id = MethodId::of(target, method);
+        let id = method_id(target, method);
         match coverage::of(target, method) {
             Some(Coverage::Complete) => self.doubts.lock().dispel(id),
             Some(Coverage::Unknown) => self.doubts.lock().withdraw(self.own, id),
@@ -306,7 +307,7 @@ impl Jobs<'_> {
         let mut find_problem = || {
             self.check_coverage(target, method);
             let doubt = || {
-                let doubt = self.doubts.lock().about(MethodId::of(target, method))?.clone();
+                let doubt = self.doubts.lock().about(method_id(target, method))?.clone();
                 Some(format!("method {} does not count: {doubt}", method.name))
             };
             self.problem_of(target, method, supervisor, |device| self.must_be_on(target, device))

@@ -139,7 +139,7 @@ pub(super) fn remarks(family: &Family) -> Vec<Remark> {
 /// The mounts of block devices that belong to the service, each with the name of its unit.
 fn own_disks(family: &Family) -> impl Iterator<Item = (&String, &Mount)> {
     let mounts = family.units.values().filter_map(|unit| Some((&unit.name, unit.mount.as_ref()?)));
-    mounts.filter(|(_, mount)| mount.device.starts_with("/dev/"))
+    mounts.filter(|(_, mount)| mount.is_on_disk())
 }
 
 /// The units that start after a disk of the service has been mounted, and so can check its

@@ -166,6 +166,14 @@ impl Mount {
         !is_system_directory(&self.directory)
             && !SHARED_FILE_SYSTEMS.contains(&self.file_system.as_str())
     }
+
+    /// Whether it is on a block device. Any path may be a link to one, but a share of SMB begins with
+    /// two slashes, and a bind mount has no type.
+    pub fn is_on_disk(&self) -> bool {
+        self.device.starts_with('/')
+            && !self.device.starts_with("//")
+            && !matches!(self.file_system.as_str(), "none" | "bind")
+    }
 }
 
 /// Whether a mount in this directory is a part of the operating system.

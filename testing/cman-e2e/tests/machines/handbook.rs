@@ -31,7 +31,8 @@ const OPERATING: [&str; 7] =
 const SERVICE_ADDRESSES: [&str; 2] = ["10.77.0.48/28", "fd77::60"];
 
 /// Makes `cman` answer each question with yes, and gives it a password to read.
-const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
+const CONFIRM: &str =
+    r#"cman() { if test "$1" = join; then cat; else echo secret; fi | command cman --yes "$@"; }"#;
 
 /// Installs a fence agent that reports that the machine is on, if it gets the right password.
 const FAKE_AGENT: &str = r#"cat >/usr/sbin/fence_ipmilan <<'END'

@@ -115,7 +115,7 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
 }
 
 #[test]
-fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<()> {
+fn a_file_that_a_user_can_change_is_refused_or_causes_a_warning() -> Result<()> {
     let machines = one_node()?;
     let run = |command: &str| machines.run(1, &format!("{command} 2>&1"));
     run("install -D /bin/true /opt/safe/program; install -D /bin/true /opt/app/program")?;
@@ -126,12 +126,14 @@ fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<(
     // The user `nobody`, whose id is 65534, can now replace the program in this directory.
     run("chown nobody /opt/app")?;
     let reason = "/opt/app belongs to user 65534";
-    let alert = run("cman alert set 'timeout 5 /opt/app/program'")?;
-    expect_words(&alert, &[WARNING, "the alert command", reason])?;
+    let alert = run("! cman alert set 'timeout 5 /opt/app/program'")?;
+    expect_words(&alert, &["refused", "the alert command", reason])?;
     let options = "--agent Dummy --check /opt/app/program";
-    let service = run(&format!("cman --yes service add web {options}"))?;
-    expect_words(&service, &[WARNING, "the check of web", reason])?;
+    let service = run(&format!("! cman --yes service add web {options}"))?;
+    expect_words(&service, &["refused", "the check of web", reason])?;
 
+    // A file that becomes exposed later causes a warning.
+    run("chown root /opt/app; cman alert set /opt/app/program; chown nobody /opt/app")?;
     run("chmod 666 /etc/cluster/cluster.conf; ln -s /opt/app/program /etc/cluster/notify.d/hook")?;
     let paths = ["/opt/app/program", "notify.d/hook", "cluster.conf has mode 0666"];
     expect_words(&run("cman config check")?, &paths)?;

@@ -19,6 +19,7 @@
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
 //! | `assumptions` | rounds in which a mistake of the operator may give a lock two holders |
 //! | `pauses` | rounds in which a machine is paused together with its watchdog |
+//! | `misleading` | rounds with a lying fence device, a wrong disk, or a unit that a boot would start |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `no_harm` | rounds with a fault that no failover can cure, which cman must not make worse |
 //! | `shutdown` | orderly shutdowns of machines |
@@ -44,6 +45,7 @@ pub(crate) mod half_broken;
 mod interruptions;
 pub(crate) mod layout;
 mod maintenance;
+pub(crate) mod misleading;
 pub(crate) mod no_harm;
 pub(crate) mod observed;
 mod operator;
@@ -219,6 +221,9 @@ impl<'a> Deployment<'a> {
         if self.once_in(2) {
             self.check_some_reports()?;
             self.recover()?;
+        }
+        if self.once_in(4) {
+            self.suffer_some_deception()?;
         }
         self.check_verdict()
     }

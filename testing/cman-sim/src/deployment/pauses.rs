@@ -1,9 +1,9 @@
 //! Rounds in which a hypervisor pauses a machine together with its watchdog.
 //!
-//! The other nodes may count that machine as fenced, and start its services and jobs. This *work*
-//! then runs twice when the machine resumes, which is called an *overlap*. cman cannot prevent that
-//! (`docs/manual/watchdog.md`, "Paused virtual machines"). These rounds check what it promises
-//! instead:
+//! With the default settings, that watchdog does not count as fencing, so no shared disk may get two
+//! writers (FR-21). Other *work*, such as an address or a job, runs twice when the machine resumes,
+//! which is called an *overlap*. So does all work if the operator has set `risk_data_loss`. For an
+//! overlap, these rounds check what cman promises instead:
 //!
 //! - The operator is told of the overlap (OU-07, LK-18).
 //! - The resumed node does not stop its services in an orderly way, because an unmount would write
@@ -18,7 +18,7 @@ use super::{Deployment, assumptions::OVERLAP_MAX, half_broken::Fault, layout::on
 use crate::{
     clock::{Real, nanos},
     coverage::CoveragePoint,
-    fencing::Timers,
+    fencing::{Timers, Watchdog},
     locks::{
         Informant,
         system::{Part, RESOURCES, index_of},
@@ -34,6 +34,8 @@ const REPORTED: &str = "an overlap is reported";
 const PAUSE_SECONDS_MAX: u64 = 60;
 /// For how long a resumed machine may stay cut off from the others.
 const CUT_SECONDS_MAX: u64 = 30;
+/// The members learn within this time that a guard promises nothing.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(2);
 /// How often the overlaps are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 /// The nodes find an overlap by comparing their times when the resumed node rejoins, and raise no
@@ -54,6 +56,8 @@ pub(crate) struct Pause {
     pub(crate) timers: Timers,
     /// For how long the machine reaches no other node after it has resumed.
     pub(crate) cut_off_for: Duration,
+    /// Whether the watchdog counts all the same, as with `risk_data_loss`.
+    pub(crate) risks_data: bool,
 }
 
 /// An address, a unit or a job that was on another machine while the resumed one still had it.
@@ -106,6 +110,7 @@ impl Deployment<'_> {
             length: self.seconds_up_to(PAUSE_SECONDS_MAX),
             timers: one_of(&mut self.prng, &timers),
             cut_off_for: self.seconds_up_to(if is_cut_off { CUT_SECONDS_MAX } else { 0 }),
+            risks_data: self.once_in(2),
         };
 
         self.begin_pause(host, pause)?;
@@ -114,14 +119,19 @@ impl Deployment<'_> {
         self.end_breach()
     }
 
-    /// The holder of a service with fencing is paused until another node has taken it over. The
-    /// old holder must end, the successor must keep running, and the operator must be told.
+    /// The holder of a service with fencing is paused. If its watchdog counts, another node takes the
+    /// service over. Then the old holder must end, the successor must keep running, and the operator must be told.
     ///
     /// Returns false if the cluster has no such service with a standby.
     pub(crate) fn pause_holder(&mut self, pause: Pause) -> Result<bool, Violation> {
         // `Fault::Glitch` only selects a service with fencing, and is not injected.
         let Some(target) = self.prepare_target(Fault::Glitch)? else { return Ok(false) };
         self.begin_pause(target.holder, pause)?;
+        if !pause.risks_data {
+            let aftermath = self.resume(target.holder, pause)?;
+            self.judge_overlaps(pause, &aftermath)?;
+            return self.end_breach().map(|()| true);
+        }
         let has_started = self.keepers.holder(target.index) == Some(target.standby);
         expect(self.world, has_started, "the standby takes over during the pause")?;
         let starts = self.keepers.starts[target.index];
@@ -141,6 +151,10 @@ impl Deployment<'_> {
     fn begin_pause(&mut self, host: usize, pause: Pause) -> Check {
         // Suspend the checkers that forbid two holders of a lock, until `end_breach`.
         self.begin_breach();
+        if !pause.risks_data {
+            self.keepers.machines.set_watchdog(host, Watchdog::Virtual);
+            self.run_for(WITHDRAWAL_TIME)?;
+        }
 
         // A *lease* is a node's permission to act until a certain time. If a stopped clock measures
         // it, it lasts beyond its real end, while the other nodes already have new leases. The
@@ -187,6 +201,9 @@ impl Deployment<'_> {
             }
         }
 
+        if !pause.risks_data {
+            self.keepers.machines.set_watchdog(host, Watchdog::Works);
+        }
         // A time server corrects the wall clock. The fencing tokens, numbers that must grow with
         // each new holder of a lock, rely on that clock (LK-14).
         let seconds = self.world.wall_ms(host) / 1000;
@@ -256,6 +273,10 @@ impl Deployment<'_> {
             // write is lost (INV-COPY).
             if with_fencing.is_some_and(|service| service.drbd().is_some()) {
                 continue;
+            }
+            if with_fencing.is_some() && !pause.risks_data {
+                return self
+                    .fail("a pause gives no second writer", format!("{pause:?}: {overlap:?}"));
             }
             // If the clock kept running, work without fencing finds its lease expired and ends at
             // once. It leaves no record from which the overlap could be found.

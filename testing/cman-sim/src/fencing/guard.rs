@@ -8,6 +8,7 @@
 //! The product's [`Guard`] makes the decisions. This file supplies its inputs, and applies each
 //! decision to the simulated machine.
 
+use cman_config::WatchdogFacts;
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
 use cman_replicated::fencing::GuardPromise;
@@ -34,6 +35,8 @@ pub(crate) enum Watchdog {
     /// The watchdog never fires, and a test has shown that. The guard then promises nothing
     /// (FR-21).
     Distrusted,
+    /// The watchdog has passed its test, but belongs to a virtual machine.
+    Virtual,
 }
 
 /// The state of the guard's promise. It names the daemon that was told, because a restarted daemon
@@ -186,13 +189,25 @@ impl Machines {
 
         // The watchdog fires by itself, even if the guard would have renewed it at this moment.
         let is_expired = now.since(simulated.renewed_at) >= simulated.times.timeout;
-        if is_expired && machine.watchdog == Watchdog::Works {
+        if is_expired && matches!(machine.watchdog, Watchdog::Works | Watchdog::Virtual) {
             // The reset after the death of a guard is expected, and is not counted.
             self.watchdog_resets += u32::from(!simulated.is_dead);
             return self.reset(world, index);
         }
 
-        if !simulated.is_dead && machine.watchdog != Watchdog::Distrusted {
+        let facts = WatchdogFacts {
+            is_in_virtual_machine: machine.watchdog == Watchdog::Virtual,
+            is_software: false,
+            has_passed_test: true,
+        };
+        let has_other_work = false;
+        if config.is_some_and(|config| config.doubt(facts, has_other_work).is_some()) {
+            if simulated.promise != Promise::None
+                && withdraw_promise(world, index, WITHDRAWAL_SESSION)
+            {
+                simulated.promise = Promise::None;
+            }
+        } else if !simulated.is_dead && machine.watchdog != Watchdog::Distrusted {
             simulated.update_promise(world, index, times);
         }
         if is_quorate {

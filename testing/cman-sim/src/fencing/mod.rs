@@ -14,6 +14,7 @@
 //! | this one | power, switch ports, storage and programs |
 //! | `service` | the fence service and its agents, which are slow, retry, fail and succeed late |
 //! | `guard` | the guard and its watchdog |
+//! | `lies` | fence devices that confirm a fencing without having done anything |
 //! | `departure` | a daemon that leaves because of a failed stop, or of its state directory |
 //! | `checks` | that fenced nodes do not write (INV-FENCED), and who may fence whom |
 //! | `rounds` | for scenarios: random faults, and outages of the whole network (INV-PATIENCE) |
@@ -21,6 +22,7 @@
 mod checks;
 pub(crate) mod departure;
 mod guard;
+pub(crate) mod lies;
 pub(crate) mod rounds;
 mod service;
 
@@ -45,6 +47,7 @@ use crate::{
 use departure::Departure;
 use guard::SimulatedGuard;
 pub(crate) use guard::{WATCHDOG, Watchdog, take_reply, withdraw_promise};
+use lies::Lies;
 use service::Service;
 
 /// The interval at which the devices and programs of the machines run.
@@ -140,6 +143,7 @@ pub(crate) struct Machines {
     pub(crate) agent_time: Option<Duration>,
     /// Whether an assumption of INV-FENCED is broken on purpose.
     pub(crate) may_be_wrong: bool,
+    pub(crate) lies: Lies,
 }
 
 impl Machines {
@@ -177,6 +181,7 @@ impl Machines {
             known_off: BTreeSet::new(),
             agent_time: None,
             may_be_wrong: false,
+            lies: Lies::default(),
         }
     }
 
@@ -289,6 +294,7 @@ impl Machines {
     /// Runs the fence devices, and the programs of each machine, once.
     pub(crate) fn step(&mut self, world: &mut World) {
         self.run_devices(world);
+        self.lies.check(world);
         for index in 0..self.machines.len() {
             let status = observe(world, index);
             self.run_machine(world, index, status.as_ref());
@@ -367,7 +373,9 @@ impl Machines {
         let due: Vec<_> =
             self.commands.extract_if(.., |command| command.effect_at <= world.now).collect();
         for DeviceCommand { victim, method, .. } in due {
-            if method == Method::Storage {
+            if self.lies.about.contains(&victim) {
+                world.log_world(&format!("the device of host {victim} does nothing"));
+            } else if method == Method::Storage {
                 self.cut_from_storage(world, victim);
             } else {
                 self.reset(world, victim);

@@ -353,7 +353,9 @@ impl Machines {
                 // refused.
                 claim_reply?;
                 self.check_begin(world, host, victim, &decision);
-                if matches!(method, Method::Guard | Method::Unfenced) {
+                if matches!(method, Method::Guard | Method::Unfenced)
+                    || self.lies.is_doubted(host, victim)
+                {
                     return self.fall_back_to_guard(world, host, attempt, status);
                 }
                 attempt.stage = self.connecting(world, FENCE);

@@ -4,6 +4,7 @@
 //! and the second is the state machine of one service. This module replaces the I/O around them: it
 //! gives them inputs from the simulated machine and daemon, and carries out their actions there.
 
+use cman_config::{Parsed, Step};
 use cman_node::Session;
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_reports::{Content, ServiceReport};
@@ -350,6 +351,14 @@ impl Keeper {
         let host = &around.world.hosts[self.process.host];
         let cluster = host.in_force();
         let had_quorum = host.claims_quorum(around.world.now);
+        if let Some(Parsed { config, .. }) = cluster.parsed() {
+            let own = config.node(host.node);
+            let services = config.services.iter();
+            let services =
+                services.filter(|service| own.is_some_and(|own| service.is_meant_for(own)));
+            let units = services.flat_map(|service| &service.steps).filter_map(Step::unit);
+            around.data.block(self.process.host, units.map(str::to_owned));
+        }
         self.reconciler.configure(match cluster.parsed() {
             Some(parsed) => KeeperConfig::of(parsed, host.node, had_quorum),
             None => KeeperConfig {
@@ -604,7 +613,7 @@ impl Slot {
             return None;
         }
 
-        let Surroundings { world, system, mirror, now, chance, begun, .. } = around;
+        let Surroundings { world, system, mirror, data, now, chance, begun, .. } = around;
         let work = self.service.work();
         let chain = &mut system.units[self.index];
         match (action, self.grant) {
@@ -627,6 +636,10 @@ impl Slot {
                     && self.copy.is_some()
                 {
                     mirror.allow_force(host, self.service.may_promote_outdated_copy());
+                }
+                let has_generation = work.fencing && work.drbd().is_none();
+                if has_generation && !data.admit(world, host, (work, self.index), grant.token) {
+                    chain.refuse_start(*now);
                 }
                 chain.start(work);
                 chain.started_at = *now;

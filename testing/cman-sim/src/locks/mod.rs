@@ -10,6 +10,7 @@
 //! | `system` | the kernel and the systemd of a machine |
 //! | `steps` | the units of one service on a machine |
 //! | `defects` | the parts of a machine that stay broken |
+//! | `data` | wrong disks, and units that a boot would start (INV-DATA) |
 //! | `drbd` | a disk that DRBD mirrors between two machines |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
@@ -18,6 +19,7 @@
 //! | `checks` | the checks that no work runs twice (INV-LOCK) |
 
 mod checks;
+mod data;
 pub(crate) mod defects;
 pub(crate) mod drbd;
 mod job;
@@ -46,6 +48,7 @@ use crate::{
     violation::Check,
     world::World,
 };
+use data::Data;
 use drbd::Mirror;
 use job::Job;
 use keeper::Keeper;
@@ -97,6 +100,7 @@ struct Surroundings<'a> {
     system: &'a mut System,
     machines: &'a mut Machines,
     mirror: Option<&'a mut Mirror>,
+    data: &'a mut Data,
     /// The time on its machine.
     now: Instant,
     chance: &'a mut Chance,
@@ -145,6 +149,7 @@ pub(crate) struct Keepers {
     hosts: Vec<Programs>,
     /// Present if the first two hosts have a DRBD resource.
     pub(crate) mirror: Option<Mirror>,
+    pub(crate) data: Data,
     /// The fencing token and the host of the last start of each piece of work.
     tokens: [(u64, usize); RESOURCES],
     /// When the simulation of power and fencing runs next.
@@ -189,6 +194,7 @@ impl Keepers {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
             hosts: (0..world.hosts.len()).map(programs).collect(),
             mirror: None,
+            data: Data::new(world),
             tokens: [(0, 0); RESOURCES],
             machines_due: 0,
             chance: Chance { prng, is_worst_case: true },
@@ -328,6 +334,7 @@ impl Keepers {
 
         for host in core::mem::take(&mut self.machines.power_cuts) {
             self.system(host).cut_power();
+            self.data.check_boot(world, host);
             for process in self.hosts[host].processes() {
                 // The time 0 has passed, so the process starts again as soon as its machine runs.
                 process.kill(0);
@@ -382,9 +389,9 @@ impl Keepers {
         system.advance(now, chance);
 
         let mirror = self.mirror.as_mut().filter(|mirror| mirror.hosts().contains(&host));
-        let machines = &mut self.machines;
+        let (machines, data) = (&mut self.machines, &mut self.data);
         let mut around =
-            Surroundings { world, system, machines, mirror, now, chance, begun: Vec::new() };
+            Surroundings { world, system, machines, mirror, data, now, chance, begun: Vec::new() };
         keeper.run(&mut around);
         for job in jobs {
             job.run(&mut around);

@@ -186,6 +186,11 @@ impl Chain {
         }
     }
 
+    /// Lets the next start fail in its first step, which mounts the disk.
+    pub(super) fn refuse_start(&mut self, now: Instant) {
+        self.steps[0].broken_until = now + SLOW_START * 2;
+    }
+
     /// `systemctl stop` for one step, which also stops the later ones.
     pub(crate) fn stop(&mut self, work: &Work, step: usize) {
         let count = u32::try_from(work.steps.len()).unwrap_or(u32::MAX);

@@ -11,6 +11,7 @@
 
 mod drbd;
 mod half_broken;
+mod misleading;
 mod no_harm;
 mod pauses;
 mod reporting;
@@ -71,6 +72,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(no_harm::all())
+        .chain(misleading::all())
         .chain(pauses::all())
         .chain(reporting::all())
         .chain(drbd::all())

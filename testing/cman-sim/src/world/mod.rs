@@ -259,6 +259,12 @@ impl World {
         Self::with_hosts(hosts, prng, options)
     }
 
+    /// Whether the daemons of two hosts are running, and are in the same view.
+    pub(crate) fn share_view(&self, one: usize, other: usize) -> bool {
+        let view = |host: usize| self.hosts[host].view().map(|view| view.id);
+        view(one).is_some() && view(one) == view(other)
+    }
+
     /// Creates a world from these hosts, which may belong to several clusters. They must be in the
     /// order of their addresses.
     #[must_use]

@@ -39,7 +39,8 @@ pub(super) const PATIENT_TOLERANCE: Duration = Duration::from_secs(8);
 
 /// A shell function that goes before the commands of the guide. It types a password when `cman`
 /// asks for one, and answers every question with yes.
-const READER: &str = r#"cman() { echo secret | command cman --yes "$@"; }"#;
+const READER: &str =
+    r#"cman() { if test "$1" = join; then cat; else echo secret; fi | command cman --yes "$@"; }"#;
 
 /// Runs the steps of the guide, and checks that the file system works and that nobody was fenced.
 pub(in crate::vm) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {

@@ -8,7 +8,7 @@ mod readiness;
 
 use crate::{
     fencing::{
-        doubts::{Doubts, Exchange},
+        doubts::{self, Exchange},
         job_thread::JobThread,
         jobs::Jobs,
         request::Request,
@@ -107,7 +107,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
         let config_text = daemon.configuration()?;
         let parsed = Arc::new(cman_config::parse("cluster.conf", &config_text)?);
 
-        let doubts = Doubts::read(&request.run_dir);
+        let doubts = doubts::read(&request.run_dir);
         let locks = LockSession::open(&request.run_dir, Socket::Admin, "fence_node")?;
         let exchange = Exchange::new(&request.run_dir, locks, doubts.clone());
         let doubts = Arc::new(Lock::from(doubts));

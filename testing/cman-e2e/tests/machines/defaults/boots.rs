@@ -46,6 +46,7 @@ fn a_block_ends_only_by_a_command_that_says_so() -> Result<()> {
 
     machines.run(1, "cman --yes service remove db")?;
     machines.run_on(&[1, 2], "systemctl start app || true; ! pidof app")?;
-    machines.run(1, "cman --yes service unblock app && systemctl start app && pidof app")?;
+    machines.run(1, "cman --yes service unblock app && systemctl start app")?;
+    machines.repeat(1, "pidof app", TIMEOUT)?;
     machines.run(2, "systemctl start app || true; ! pidof app").map(drop)
 }

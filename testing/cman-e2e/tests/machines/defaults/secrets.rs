@@ -26,8 +26,8 @@ fn a_password_stays_with_root_in_an_imported_cluster() -> Result<()> {
     std::fs::write(machines.path(1, "root/corosync.conf")?, corosync_conf())?;
     machines.run(
         1,
-        "cman config import corosync.conf >/etc/cluster/cluster.conf
-        test -e /etc/cluster/cman.key || cman key create
+        "cman config import corosync.conf
+        cman key create
         chmod 644 /etc/cluster/cluster.conf; systemctl start cman",
     )?;
 

@@ -13,8 +13,12 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     machines::{
-        INSTALLED, Machines, disk_path::DiskPath, from_environment, overlaps::OverlapWatch,
-        watchdog::FAKE_WATCHDOG, web_client::WebClient,
+        INSTALLED, Machines,
+        disk_path::DiskPath,
+        from_environment,
+        overlaps::OverlapWatch,
+        watchdog::{FAKE_WATCHDOG, PASS_TEST},
+        web_client::WebClient,
     },
     timeout::TIMEOUT,
     witness::COUNT_LOSSES,
@@ -212,7 +216,7 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
         machines
             .run(2, "cman fence test n2 && ! cman status --json | grep 'more node may fail'")?;
 
-        machines.run(1, &format!("rm {result}"))?;
+        machines.run(1, PASS_TEST)?;
         pair.wait_until_healthy()?;
 
         // nginx fails on n1. n2 may start it only when all members have recorded that on their

@@ -1,7 +1,7 @@
 //! Scenarios in which a hypervisor pauses the machine that runs a service, until another node has
 //! taken the service over.
 //!
-//! The watchdog is paused too, so the machine counts as fenced without having been reset. When it
+//! The watchdog is paused too. With `risk_data_loss`, the machine counts as fenced without having been reset. When it
 //! resumes, the service runs on two nodes. This overlap must end soon, and must be reported. This
 //! file only lists the cases. Their steps and checks are in `Deployment::pause_holder`.
 
@@ -23,7 +23,10 @@ const PAUSE: Pause = Pause {
     length: Duration::from_secs(40),
     timers: Timers::AllStandStill,
     cut_off_for: Duration::ZERO,
+    risks_data: true,
 };
+/// With the default settings, the watchdog does not count, and nobody takes over.
+const SAFE_PAUSE: Pause = Pause { risks_data: false, ..PAUSE };
 /// The machine is also cut off, for long enough that it loses quorum and finishes stopping its
 /// service.
 const PAUSE_AND_CUT: Pause = Pause { cut_off_for: Duration::from_secs(25), ..PAUSE };
@@ -40,6 +43,7 @@ const DRBD: Layout = Layout { has_drbd: true, has_disk: false, ..PAIR };
 /// The name, description, cluster and pause of each scenario. A description begins with the rules
 /// in `docs/spec` that it tests.
 const CASES: &[(&str, &str, Layout, Pause)] = &[
+    ("defaults", "FR-21: the watchdog of a virtual machine does not count", PAIR, SAFE_PAUSE),
     ("three", "FR-22, OU-07: the members tell a resumed node that it was fenced", THREE, PAUSE),
     ("pair", "KP-47, OU-07: the resumed node of a pair is killed and reset", PAIR, PAUSE),
     ("pair-cut", "W-22: the witness tells a node that reaches no member", PAIR, PAUSE_AND_CUT),

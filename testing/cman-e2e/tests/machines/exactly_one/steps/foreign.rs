@@ -46,8 +46,7 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
         // The containers share one kernel, so a device that is busy on n1 would be busy on n2 too.
         // So n2 gets its own device under the same name. The keepers recognize a container by
         // `/run/systemd/container`, so without that file they act as on real machines.
-        let _twin = SharedDisk::attach_as(&cluster.machines, "twin")?;
-        cluster.run(2, "ln -sf /dev/twin /shared-disk")?;
+        let _twin = disk.separate(&cluster.machines, 2)?;
         cluster.prepare(SLOW_UNIT)?;
         cluster.machines.run_on(&PAIR, "rm /run/systemd/container && ln -s /srv /link")?;
 
@@ -64,7 +63,10 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
 
         // A mount on the service's own directory is different: the standby unmounts it.
         cluster.move_to("db", 1)?;
-        cluster.run(2, "echo /shared-disk /srv/db ext4 noauto >>/etc/fstab && mount -m /srv/db")?;
+        cluster.run(
+            2,
+            "echo /shared-disk /srv/db ext4 noauto,ro,noload >>/etc/fstab && mount -m /srv/db",
+        )?;
         cluster.wait_until(2, "! mountpoint /srv/db && sed -i /shared-disk/d /etc/fstab")?;
 
         stop_with_a_jail(cluster)?;
