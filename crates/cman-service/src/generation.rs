@@ -14,6 +14,11 @@ use core::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Stands for all removed services in a [`Book`]. No service can have this name.
+const RETIRED: &str = "(removed)";
+/// How many of their generations are kept.
+const RETIRED_MAX: usize = 64;
+
 /// What is written into a file system. The order is that of `number`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Mark {
@@ -153,9 +158,26 @@ impl Book {
         }
     }
 
-    /// Forgets the services that have been removed, so that their names can be used again.
-    pub fn retain(&mut self, exists: impl Fn(&str) -> bool) {
-        self.0.retain(|service, _| exists(service));
+    /// The mark with which to compare the one that was `found` on a mount. The mount may be new, as
+    /// after a change of its directory or of the service's name, and yet have data that is known.
+    #[must_use]
+    pub fn expected(&self, service: &str, directory: &str, found: Option<Mark>) -> Option<Mark> {
+        let of_mount = self.get(service, directory).map(|known| known.mark);
+        let identity = of_mount.or(found)?.identity;
+        // A copy that another service has taken over goes its own way from then on.
+        let related = self.entries().filter(|(other, ..)| of_mount.is_none() || *other == service);
+        related.map(|(.., known)| known.mark).filter(|mark| mark.identity == identity).max()
+    }
+
+    /// Frees the names of the services that have been removed. Their latest generations stay, so that
+    /// an old copy is still refused when the data comes back under any name.
+    pub fn retire(&mut self, exists: impl Fn(&str) -> bool) {
+        let gone = self.0.extract_if(.., |service, _| !exists(service));
+        let mut retired: Vec<_> = gone.flat_map(|(_, mounts)| mounts.into_values()).collect();
+        retired.sort();
+        for generation in retired.iter().rev().take(RETIRED_MAX) {
+            self.note(RETIRED, &generation.mark.identity.to_string(), generation);
+        }
     }
 }
 
@@ -197,6 +219,20 @@ mod tests {
         assert_eq!(start(mark(1, 50), mark(1, 200)).next_mark().ok(), mark(1, 201));
         assert_eq!(start(None, mark(1, 50)).next_mark().ok(), mark(1, 100));
         assert_eq!(start(None, None).next_mark().ok(), mark(NEW, 100));
+    }
+
+    /// KP-48
+    #[test]
+    fn data_is_recognised_in_another_directory_and_after_the_removal_of_its_service() {
+        let mut book = Book::default();
+        book.note("db", "/old", &Generation { mark: Mark { number: 50, identity: 1 }, uuid: None });
+        assert_eq!(book.expected("db", "/new", mark(1, 49)), mark(1, 50));
+
+        for _ in 0..2 {
+            book.retire(|_| false);
+            assert_eq!(book.expected("db", "/old", mark(1, 49)), mark(1, 50));
+            assert_eq!(book.expected("db", "/old", None), None, "a new file system starts");
+        }
     }
 
     #[test]

@@ -81,9 +81,10 @@ pub(crate) fn check_and_mark(
     let root = Root::open(directory).map_err(failed)?;
     let book = book_file::read(run_dir);
     let token = records::token(run_dir, service).unwrap_or_default();
+    let found = root.mark().map_err(failed)?;
     let start = Start {
-        known: book.get(service, directory).map(|known| known.mark),
-        found: root.mark().map_err(failed)?,
+        known: book.expected(service, directory, found),
+        found,
         is_accepted: book_file::is_accepted(run_dir, &book, service, directory),
         token,
         new_identity: fnv_1a(

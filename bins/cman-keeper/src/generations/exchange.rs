@@ -60,7 +60,7 @@ impl Exchange {
             book.note(&report.service, &report.directory, &report.generation);
         }
         if !book.is_empty() {
-            self.forget_removed_services(&mut book, daemon)?;
+            self.retire_removed_services(&mut book, daemon)?;
 
             static RENEWAL: Once = Once::new();
             RENEWAL.call_once(|| renewal::start(self.run_dir.clone()));
@@ -77,7 +77,7 @@ impl Exchange {
         Ok(())
     }
 
-    fn forget_removed_services(&mut self, book: &mut Book, daemon: &mut Connection) -> Result<()> {
+    fn retire_removed_services(&mut self, book: &mut Book, daemon: &mut Connection) -> Result<()> {
         // Without quorum, the configuration of this node may lack services that the cluster has.
         let status = daemon.status()?;
         if !status.quorum.quorate {
@@ -89,7 +89,7 @@ impl Exchange {
             self.configured = Some((config.config_version, names));
         }
         if let Some((_, names)) = &self.configured {
-            book.retain(|service| names.contains(service));
+            book.retire(|service| names.contains(service));
         }
         Ok(())
     }

@@ -20,9 +20,9 @@ use std::{
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after each renewal, which limits the load that many busy services cause.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A mark is renewed when this much has been written since the last time. It is more than a renewal
-/// itself writes, so that an idle disk stays idle.
-const WRITTEN_BYTES_MIN: u64 = 1 << 20;
+/// A mark is renewed when this much has been written since the last time. One small synced write
+/// reaches it. The late writes that a renewal itself causes do not, so an idle disk stays idle.
+const WRITTEN_BYTES_MIN: u64 = 16 << 10;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The unit of the kernel's statistics, and the place of the written sectors among them.

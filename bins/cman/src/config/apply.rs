@@ -198,8 +198,11 @@ pub(crate) fn step_removal(old: &ServiceConfig, new: &ServiceConfig) -> Option<S
             _ => step == other,
         })
     };
-    let removed: Vec<_> =
-        old.steps.iter().filter(|step| !is_kept(step)).map(Step::to_string).collect();
+    let name = |step: &Step| match step {
+        Step::Mount(mount) => format!("the mount of {} on {}", mount.device, mount.directory),
+        step => step.to_string(),
+    };
+    let removed: Vec<_> = old.steps.iter().filter(|step| !is_kept(step)).map(name).collect();
     (!removed.is_empty())
         .then(|| format!("This removes {} from the service {}.", listed(&removed), old.name))
 }

@@ -106,8 +106,8 @@ fn refuse_absent_nodes(cluster: &Cluster, before: &Config, after: &Config) -> Re
     let nodes = listed(&gaining.iter().map(|node| node.name.clone()).collect::<Vec<_>>());
     Err(Failure::new(
         format!(
-            "cman cannot block {} on an absent node, so the next boot of {nodes} could start a \
-             second instance.",
+            "cman cannot block {} on an absent node, so it cannot rule out that the next boot of \
+             {nodes} starts a second instance.",
             listed(&units)
         ),
         format!(

@@ -29,6 +29,42 @@ impl Services<'_> {
         Ok(lines)
     }
 
+    /// Fails if a member that will not block the units would start one at boot, and mount its disk
+    /// (KP-50).
+    fn refuse_enabled_elsewhere(
+        &self,
+        old: Option<&ServiceConfig>,
+        service: &ServiceConfig,
+        config: &Config,
+        snapshot: &Snapshot,
+    ) -> Result<(), Failure> {
+        let will_block =
+            |node| service.is_meant_for(node) || old.is_some_and(|old| old.is_meant_for(node));
+        let others = config.working_nodes().filter(|node| !will_block(node));
+        let others: Vec<_> =
+            others.map(|node| node.id).filter(|id| snapshot.is_member(*id)).collect();
+        for unit in service.steps.iter().filter_map(Step::unit).filter(|_| !others.is_empty()) {
+            let question = Question::Describe(unit.to_owned());
+            for (node, lines) in inquiry::ask(self.common, &others, &question)? {
+                let has = |wanted: fn(&Line) -> bool| lines.iter().any(wanted);
+                if has(|line| matches!(line, Line::Enabled(_)))
+                    && has(|line| matches!(line, Line::NeedsFencing(_)))
+                {
+                    let node = snapshot.name(node);
+                    return Err(Failure::new(
+                        format!(
+                            "{unit} is enabled on {node}, whose next boot would mount its disk."
+                        ),
+                        format!(
+                            "No service was changed. Disable it there, or add {node} to `--nodes`."
+                        ),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if a unit without fencing needs a disk. Returns the question for the operator if the
     /// units keep data that will not move with them. `old` has the settings that are in force.
     pub(super) fn check_data(
@@ -38,6 +74,10 @@ impl Services<'_> {
         config: &Config,
         snapshot: &Snapshot,
     ) -> Result<Option<String>, Failure> {
+        if old.is_none_or(|old| old.steps != service.steps) && service.fencing {
+            self.refuse_enabled_elsewhere(old, service, config, snapshot)?;
+        }
+
         let is_unchanged =
             old.is_some_and(|old| (&old.steps, old.fencing) == (&service.steps, service.fencing));
         // A mount, an agent or DRBD is there to move the data, and cannot be used without fencing.

@@ -9,7 +9,7 @@ use crate::{
     ui::{Answer, json::Schema},
 };
 use cman_io::{regular_file, replace_file};
-use cman_service::units::{BLOCK_LIST_FILE, BlockList};
+use cman_service::units::{BLOCK_LIST_FILE, Block, BlockList};
 use cman_tool_support::Failure;
 use cman_verdict::words::listed;
 use serde::Serialize;
@@ -17,6 +17,7 @@ use std::{fs, path::Path};
 
 /// The drop-in that keeps a unit blocked while the package is not installed.
 const KEPT_BLOCK: &str = "zz-cman-removed.conf";
+const UNIT_DIRECTORY: &str = "/etc/systemd/system";
 
 #[derive(Serialize)]
 struct Unblocked<'a> {
@@ -34,6 +35,10 @@ pub(crate) fn run(
     let failed = |error| Failure::new(format!("Cannot change {BLOCK_LIST_FILE}: {error}."), "");
     let old = regular_file::if_exists(fs::read(file)).map_err(failed)?;
     let mut list = BlockList::parse(&String::from_utf8_lossy(old.as_deref().unwrap_or_default()));
+
+    for unit in kept_blocks().filter(|unit| !list.blocks(unit)).collect::<Vec<_>>() {
+        list.former.push(Block { owner: unit.clone(), unit });
+    }
 
     let mut owners = Vec::new();
     for name in named {
@@ -63,11 +68,19 @@ pub(crate) fn run(
     ))?;
     replace_file::replace(file, old.as_deref(), list.to_string().as_bytes()).map_err(failed)?;
     for unit in &units {
-        let kept = Path::new("/etc/systemd/system").join(format!("{unit}.d")).join(KEPT_BLOCK);
+        let kept = Path::new(UNIT_DIRECTORY).join(format!("{unit}.d")).join(KEPT_BLOCK);
         regular_file::if_exists(fs::remove_file(kept)).map_err(failed)?;
     }
     unit::systemctl(&["daemon-reload"])?;
     Ok(Answer::new(format!("Unblocked on this node: {names}.\n"), json))
+}
+
+/// The units that an earlier removal of the package has left blocked.
+fn kept_blocks() -> impl Iterator<Item = String> {
+    let entries = fs::read_dir(UNIT_DIRECTORY).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.path().join(KEPT_BLOCK).exists())
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".d")?.to_owned()))
 }
 
 /// Marks all blocks as ones that an operator may lift, because this machine is leaving its cluster.

@@ -33,7 +33,7 @@ use cman_edit::{EditableFile, NewGuard, NewMethod, find};
 use cman_tool_support::{Failure, background_log};
 use cman_types::NodeId;
 use serde::Serialize;
-use std::{os::unix::process::CommandExt, path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum FenceVerb {
@@ -487,11 +487,15 @@ impl Watchdog {
     }
 }
 
-/// Takes this node out of the cluster, and becomes the program that tests its watchdog.
+/// Takes this node out of the cluster, and runs the program that tests its watchdog.
 fn test_reset(global: &Global, parsed: &Parsed) -> Result<(), Failure> {
-    if parsed.config.guard.is_none() {
+    let Some(guard) = &parsed.config.guard else {
         let advice = "Run `cman fence watchdog` first.";
         return Err(Failure::new("The cluster does not use watchdogs.", advice));
+    };
+    if !guard.watchdog.exists() {
+        let sentence = format!("This machine has no {}.", guard.watchdog.display());
+        return Err(Failure::new(sentence, "Load the driver first: see cman-watchdog(7)."));
     }
 
     let daemon = global.common.connect_if_responsive();
@@ -510,9 +514,15 @@ fn test_reset(global: &Global, parsed: &Parsed) -> Result<(), Failure> {
         stop::run(&global.common, &options)?;
     }
     unit::systemctl(&["stop", "cman-guard", "cman"])?;
-    let guard = std::env::current_exe().map_err(Failure::of)?.with_file_name("cman-guard");
-    let error = Command::new(&guard).arg("--test-reset").exec();
-    Err(Failure::of(format!("Cannot run {}: {error}.", guard.display())))
+    let program = std::env::current_exe().map_err(Failure::of)?.with_file_name("cman-guard");
+
+    // The program ends only if the machine is not reset, and has then said why.
+    let ended = Command::new(&program).arg("--test-reset").status();
+    if is_member {
+        unit::systemctl(&["start", "cman"])?;
+    }
+    ended.map_err(|error| Failure::of(format!("Cannot run {}: {error}.", program.display())))?;
+    Err(Failure::new("The watchdog has not reset this machine.", "See cman-watchdog(7)."))
 }
 
 fn parsed_configuration(cluster: &Cluster) -> Result<Parsed, Failure> {

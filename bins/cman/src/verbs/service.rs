@@ -195,6 +195,9 @@ impl ServiceVerb {
                 if let Some(node) = accept_disk {
                     let node = configured_name(&global.cluster(), &node)?;
                     services.accept_disk(&name, &node, |danger| global.confirm(danger))?;
+                    // The standbys can take the disk only when they know its new generation, so the
+                    // start below, which ends their back-off, has to come after this one.
+                    services.start(&name)?;
                 }
                 if let Some(node) = accept_data_loss {
                     let node = configured_name(&global.cluster(), &node)?;

@@ -63,9 +63,10 @@ impl Data {
     ) -> bool {
         let stored = &self.hosts[host];
         let wrong_disk = stored.wrong_disks.get(&index).copied();
+        let found = wrong_disk.unwrap_or(self.marks[index]);
         let start = Start {
-            known: stored.book.get(&work.name, DIRECTORY).map(|known| known.mark),
-            found: wrong_disk.unwrap_or(self.marks[index]),
+            known: stored.book.expected(&work.name, DIRECTORY, found),
+            found,
             is_accepted: false,
             token,
             new_identity: token,

@@ -26,6 +26,10 @@ fn a_block_ends_only_by_a_command_that_says_so() -> Result<()> {
     let _disk = SharedDisk::attach(&machines)?;
     machines.run_on(&machines.all(), NEED_DISK)?;
 
+    machines.run(3, "systemctl enable app")?;
+    let without_n3 = "cman service add db --unit app --nodes n1,n2";
+    expect_refusal(&machines, 1, without_n3, &["is enabled on n3"])?;
+
     machines.run(3, "systemctl stop cman")?;
     expect_refusal(&machines, 1, ADD, &["cannot block app", "n3", "--include-absent"])?;
     machines.run(3, "systemctl start cman; cman wait --quorum")?;
@@ -43,6 +47,10 @@ fn a_block_ends_only_by_a_command_that_says_so() -> Result<()> {
         machines.run(machine, &format!("{command}; sleep 1"))?;
         reboot(&machines).with_context(|| format!("after {command}"))?;
     }
+
+    machines
+        .run(3, "dpkg --install cmand_*.deb; cman --yes service unblock app | grep app.service")?;
+    machines.run(3, "! systemctl cat app | grep cman-permits; systemctl disable app")?;
 
     machines.run(1, "cman --yes service remove db")?;
     machines.run_on(&[1, 2], "systemctl start app || true; ! pidof app")?;

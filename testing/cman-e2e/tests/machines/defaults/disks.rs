@@ -58,6 +58,27 @@ fn another_disk_and_an_old_clone_are_refused_until_they_are_accepted() -> Result
 }
 
 #[test]
+fn a_snapshot_is_refused_after_one_write_and_under_another_name() -> Result<()> {
+    let (machines, _disks) = with_two_disks()?;
+    machines.run(3, ADD)?;
+    machines.run(1, &format!("sleep 7; fsfreeze -f /srv/db; {CLONE}; fsfreeze -u /srv/db"))?;
+    let generation = "cat /run/cman/generations";
+    let before = machines.run(2, generation)?;
+    machines.run(1, "echo row >/srv/db/rows; sync /srv/db/rows")?;
+    machines.wait(
+        "the generation grows",
+        TIMEOUT,
+        || Ok(machines.run(2, generation)? != before),
+    )?;
+
+    machines.run(3, "cman --yes service remove db")?;
+    machines.run(2, "ln -sf other /dev/db")?;
+    let add_again = "cman service add renamed --mount /dev/db:/srv/db --unit app --nodes n2";
+    expect_refusal(&machines, 3, add_again, &["older copy"])?;
+    machines.run(2, "! pidof app").map(drop)
+}
+
+#[test]
 fn the_right_disk_is_used_when_it_is_full_or_the_cluster_knows_nothing() -> Result<()> {
     let (machines, _disks) = with_two_disks()?;
     machines.run(3, ADD)?;

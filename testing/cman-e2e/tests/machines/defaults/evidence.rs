@@ -92,6 +92,11 @@ fn a_watchdog_counts_once_it_has_passed_its_test() -> Result<()> {
     wait_for_status(&machines, "run `cman fence watchdog --test`")?;
     expect_no_takeover(&machines)?;
 
+    // Without a device, the test is refused before the node has left.
+    machines.run(1, "mv /dev/watchdog /dev/hidden")?;
+    expect_refusal(&machines, 1, "cman --yes fence watchdog --test", &["has no /dev/watchdog"])?;
+    machines.run(1, "mv /dev/hidden /dev/watchdog; systemctl is-active cman")?;
+
     machines.run(1, PASS_TEST)?;
     machines.repeat(3, "! cman status --json | grep watchdog-unproven", TIMEOUT)?;
     machines.run(3, "cman service move db n1")?;

@@ -10,7 +10,7 @@
 use super::{life::start_process, with_shared_disk};
 use crate::exactly_one::service_cluster::{PAIR, ServiceCluster};
 use anyhow::{Result, ensure};
-use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
+use cman_e2e::{attempt::expect_words, loop_device::LoopDevice};
 
 /// Ways in which a process on n2 uses the disk, and the reason that cman then shows.
 const USES: [(&str, &str); 3] = [
@@ -46,7 +46,12 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
         // The containers share one kernel, so a device that is busy on n1 would be busy on n2 too.
         // So n2 gets its own device under the same name. The keepers recognize a container by
         // `/run/systemd/container`, so without that file they act as on real machines.
-        let _twin = disk.separate(&cluster.machines, 2)?;
+        let twin =
+            LoopDevice::attach(&cluster.machines.lab().directory().join("shared-disk"), &[])?;
+        cluster.run(
+            2,
+            &format!("{} && ln -sf /dev/twin /shared-disk", twin.script_for_machine("twin")?),
+        )?;
         cluster.prepare(SLOW_UNIT)?;
         cluster.machines.run_on(&PAIR, "rm /run/systemd/container && ln -s /srv /link")?;
 
