@@ -55,7 +55,12 @@ pub(crate) fn run(
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
         unknown_names::refuse_in_services(before.as_ref(), &after, &successor.bytes)?;
-        unsafe_changes::refuse(cluster, before.as_ref(), &after)?;
+        unsafe_changes::refuse(
+            cluster,
+            before.as_ref(),
+            &after,
+            [present.bytes(), &successor.bytes],
+        )?;
 
         let mut answer = if differences.is_empty() {
             change::unchanged_in(cluster)
@@ -227,7 +232,7 @@ fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Resul
     let parsed = cman_config::parse(new.name(), new.bytes())?;
     shell_commands::refuse_new_mistakes(None, &parsed.config)?;
     unknown_names::refuse_in_services(None, &parsed, new.bytes())?;
-    unsafe_changes::refuse(cluster, None, &parsed)?;
+    unsafe_changes::refuse(cluster, None, &parsed, [b"", new.bytes()])?;
 
     let version = parsed.config.config_version;
     let file = cluster.file().display().to_string();

@@ -105,7 +105,12 @@ pub(crate) fn finish(
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
         unknown_names::refuse_in_services(before.as_ref().ok(), after, &edited.bytes)?;
         if files.submit || (files.input.is_none() && files.output.is_none()) {
-            unsafe_changes::refuse(cluster, before.as_ref().ok(), after)?;
+            unsafe_changes::refuse(
+                cluster,
+                before.as_ref().ok(),
+                after,
+                [old.bytes(), &edited.bytes],
+            )?;
         }
     }
     let new_problems = submit::new_problems(check::problems(&before), check::problems(&after));

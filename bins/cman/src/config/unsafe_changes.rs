@@ -5,19 +5,21 @@
 
 use super::{check::problem_text, obeyed_files};
 use crate::submit::Cluster;
-use cman_config::{Code, Config, NodeConfig, Parsed, Step};
+use cman_config::{Code, Config, EditableFile, NodeConfig, Parsed, Step};
 use cman_tool_support::Failure;
+use cman_types::secret::is_secret;
 use cman_verdict::words::listed;
 use std::collections::BTreeSet;
 
-/// `before` is `None` if there is no usable configuration yet.
+/// `before` is `None` if there is no usable configuration yet. `files` has the content of both.
 pub(super) fn refuse(
     cluster: &Cluster,
     before: Option<&Parsed>,
     after: &Parsed,
+    files: [&[u8]; 2],
 ) -> Result<(), Failure> {
     obeyed_files::refuse_new_exposures(before, after)?;
-    refuse_readable_passwords(before, after)?;
+    refuse_readable_passwords(before, after, files)?;
     refuse_useless_fencing(before, after)?;
     before.map_or(Ok(()), |before| refuse_absent_nodes(cluster, &before.config, &after.config))
 }
@@ -40,9 +42,15 @@ fn refuse_useless_fencing(before: Option<&Parsed>, after: &Parsed) -> Result<(),
 }
 
 /// The configuration travels to all nodes, so without encryption it must not have passwords.
-fn refuse_readable_passwords(before: Option<&Parsed>, after: &Parsed) -> Result<(), Failure> {
-    let known = before.map(readable_passwords).unwrap_or_default();
-    let Some((owner, _)) = readable_passwords(after).difference(&known).next().cloned() else {
+fn refuse_readable_passwords(
+    before: Option<&Parsed>,
+    after: &Parsed,
+    [old, new]: [&[u8]; 2],
+) -> Result<(), Failure> {
+    let known = before.map(|before| readable_passwords(&before.config, old)).unwrap_or_default();
+    let Some((owner, _)) =
+        readable_passwords(&after.config, new).difference(&known).next().cloned()
+    else {
         return Ok(());
     };
     Err(Failure::new(
@@ -53,22 +61,13 @@ fn refuse_readable_passwords(before: Option<&Parsed>, after: &Parsed) -> Result<
 }
 
 /// Each secret in a configuration without encryption, together with what it belongs to.
-fn readable_passwords(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<(String, String)> {
+fn readable_passwords(config: &Config, file: &[u8]) -> BTreeSet<(String, String)> {
     let mut passwords = BTreeSet::new();
     if config.encryption {
         return passwords;
     }
 
-    // The `key` of a storage agent is only the number by which the disks know a node.
-    let devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
-    for device in devices.filter(|device| !device.has_storage_agent()) {
-        let is_password = |name: &str| !name.ends_with("_script") && name != "auth";
-        for option in
-            device.options().filter(|option| option.is_secret() && is_password(&option.name))
-        {
-            passwords.insert((format!("the fence device {}", device.name()), option.value.clone()));
-        }
-    }
+    passwords.extend(fence_passwords(file).unwrap_or_default());
     for service in &config.services {
         for agent in service.steps.iter().filter_map(Step::agent) {
             for (_, value) in agent.parameters.iter().filter(|(name, _)| agent.is_secret(name)) {
@@ -80,6 +79,28 @@ fn readable_passwords(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<(Stri
         passwords.insert(("the witness".to_owned(), String::new()));
     }
     passwords
+}
+
+/// The file is searched, because the parsed configuration lacks the devices that no node uses.
+fn fence_passwords(file: &[u8]) -> Option<Vec<(String, String)>> {
+    // `key` is the number by which shared disks know a node, and the others name a program or a method.
+    let is_password = |name: &str| !name.ends_with("_script") && !matches!(name, "key" | "auth");
+
+    let file = EditableFile::read("", file).ok()?;
+    let document = file.document().ok()?;
+    let mut passwords = Vec::new();
+    for device in document.descendants() {
+        if !matches!(device.tag_name().name(), "fencedevice" | "device") {
+            continue;
+        }
+        let owner = format!("the fence device {}", device.attribute("name").unwrap_or_default());
+        for option in device.attributes() {
+            if is_secret(option.name(), option.value()) && is_password(option.name()) {
+                passwords.push((owner.clone(), option.value().to_owned()));
+            }
+        }
+    }
+    Some(passwords)
 }
 
 /// A node blocks a unit only when it has heard of its service. If it is absent now, its next boot

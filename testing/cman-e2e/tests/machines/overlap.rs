@@ -35,7 +35,7 @@ ExecStartPost=/bin/sh -c 'echo started >>/root/starts'
 ExecStop=/usr/bin/tail --pid $MAINPID -f /dev/null
 TimeoutStopSec=10min
 Restart=always
-RestartSec=1
+RestartSec=3
 END
 systemctl daemon-reload";
 
@@ -54,7 +54,7 @@ const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
     journalctl -b -u cman-services | grep 'no watchdog resets this machine'";
 
 /// Succeeds if the unit has started only once. Otherwise it prints the journal.
-const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
+const HAS_NOT_RESTARTED: &str = "sleep 4; test $(wc -l </root/starts) = 1 || \
     ! journalctl -b -n 30 -t systemd -t cman-services >&2";
 
 const ALARM: &str = "db may have run on n1 and n2 at the same time";

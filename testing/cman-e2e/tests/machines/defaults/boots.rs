@@ -50,7 +50,7 @@ fn a_block_ends_only_by_a_command_that_says_so() -> Result<()> {
 
     machines
         .run(3, "dpkg --install cmand_*.deb; cman --yes service unblock app | grep app.service")?;
-    machines.run(3, "! systemctl cat app | grep cman-permits; systemctl disable app")?;
+    machines.run(3, "systemctl disable app; ! systemctl cat app | grep cman-permits")?;
 
     machines.run(1, "cman --yes service remove db")?;
     machines.run_on(&[1, 2], "systemctl start app || true; ! pidof app")?;
