@@ -103,8 +103,8 @@ pub(crate) fn run(cli: &Cli, shared: &Lock<Shared>) -> ! {
 const fn explanation(doubt: WatchdogDoubt) -> &'static str {
     match doubt {
         WatchdogDoubt::VirtualMachine => {
-            "it is paused together with this virtual machine; fence through the hypervisor instead, \
-             as in cman-hypervisor(7)"
+            "it is paused together with this virtual machine; fence through the hypervisor \
+             instead, as in cman-hypervisor(7)"
         }
         WatchdogDoubt::Software => {
             "softdog hangs together with the kernel; load the driver of a hardware watchdog, or \

@@ -11,7 +11,8 @@ pub enum EditError {
     File(#[from] Diagnostics),
     /// A value has a character with this number, which XML cannot hold.
     #[error(
-        "a value contains the control character U+{0:04X}, which cluster.conf cannot hold; remove it"
+        "a value contains the control character U+{0:04X}, which cluster.conf cannot hold; \
+         remove it"
     )]
     ControlCharacter(u32),
     /// The name for a new node, service or fence device is already in use.

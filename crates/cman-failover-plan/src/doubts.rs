@@ -1,8 +1,9 @@
-//! The fence methods that a check has shown to be unreliable, so that no fencing counts on them (FR-23).
+//! The fence methods that a check has shown to be unreliable, so that no fencing counts on them
+//! (FR-23).
 //!
 //! A device that reports a running node as off would confirm any fencing without switching anything
-//! off. That shows only while the node is running, so each member looks for it regularly. Any member
-//! may have to do the fencing, so each one keeps the findings of all.
+//! off. That shows only while the node is running, so each member looks for it regularly. Any
+//! member may have to do the fencing, so each one keeps the findings of all.
 
 use cman_types::NodeId;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Makes sure that a service starts only on the data that it last wrote (KP-48).
+//! Makes sure that a service starts only on the data that it last wrote (KP-48, INV-DATA).
 //!
 //! The name of a device does not prove that: on another node it may lead to another disk, or to a
 //! clone with the same label and UUID. So the node that runs a service writes a [`Mark`] into each
@@ -169,11 +169,13 @@ impl Book {
         related.map(|(.., known)| known.mark).filter(|mark| mark.identity == identity).max()
     }
 
-    /// Frees the names of the services that have been removed. Their latest generations stay, so that
-    /// an old copy is still refused when the data comes back under any name.
+    /// Frees the names of the services that have been removed. Their latest generations stay, so
+    /// that an old copy is still refused when the data comes back under any name.
     pub fn retire(&mut self, exists: impl Fn(&str) -> bool) {
-        let gone = self.0.extract_if(.., |service, _| !exists(service));
-        let mut retired: Vec<_> = gone.flat_map(|(_, mounts)| mounts.into_values()).collect();
+        let gone = self.entries().filter(|(service, ..)| !exists(service));
+        let mut retired: Vec<_> = gone.map(|(.., generation)| generation.clone()).collect();
+        self.0.retain(|service, _| exists(service));
+
         retired.sort();
         for generation in retired.iter().rev().take(RETIRED_MAX) {
             self.note(RETIRED, &generation.mark.identity.to_string(), generation);

@@ -3,7 +3,8 @@
 /// The replacement for a secret in output.
 pub const HIDDEN: &str = "***";
 
-/// A setting is secret if its name contains one of these words. IPMI calls its key `hexadecimal_kg`.
+/// A setting is secret if its name contains one of these words. IPMI calls its key
+/// `hexadecimal_kg`.
 const SECRET_WORDS: [&str; 11] = [
     "_kg",
     "auth",

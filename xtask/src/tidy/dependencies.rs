@@ -58,7 +58,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "strsim", "thiserror"]),
-    ("cman-failover-plan", &["cman-types", "cman-config", "cman-quorum", "cman-replicated"]),
+    (
+        "cman-failover-plan",
+        &["cman-types", "cman-config", "cman-quorum", "cman-replicated", "serde"],
+    ),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
         "cman-node-config",

@@ -1,7 +1,7 @@
 //! Shares the generations of the disks with the other nodes, through the table of locks (KP-48).
 //!
-//! Each node notes all that it finds there. It publishes a generation only if no other node does, so
-//! the table has each one about once, and a node that joins still learns of all of them.
+//! Each node notes all that it finds there. It publishes a generation only if no other node does,
+//! so the table has each one about once, and a node that joins still learns of all of them.
 
 use super::{book_file, renewal};
 use crate::{PROGRAM, Result, bulletin::Bulletin, daemon};

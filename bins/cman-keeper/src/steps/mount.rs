@@ -234,8 +234,8 @@ impl Mounter<'_> {
             }
             (Some(found), _) if !is_read_only && lacks_journal(found, &device.path) => {
                 Err(format!(
-                    "{name} contains {found} without a journal, which a failover would corrupt; use \
-                 ext4 or XFS with one, or mount it with `ro`"
+                    "{name} contains {found} without a journal, which a failover would corrupt; \
+                     use ext4 or XFS with one, or mount it with `ro`"
                 ))
             }
             _ => Ok(()),

@@ -83,7 +83,8 @@ fn readable_passwords(config: &Config, file: &[u8]) -> BTreeSet<(String, String)
 
 /// The file is searched, because the parsed configuration lacks the devices that no node uses.
 fn fence_passwords(file: &[u8]) -> Option<Vec<(String, String)>> {
-    // `key` is the number by which shared disks know a node, and the others name a program or a method.
+    // `key` is the number by which shared disks know a node, and the others name a program or a
+    // method.
     let is_password = |name: &str| !name.ends_with("_script") && !matches!(name, "key" | "auth");
 
     let file = EditableFile::read("", file).ok()?;

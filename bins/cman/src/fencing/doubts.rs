@@ -47,8 +47,8 @@ pub(crate) fn read(run_dir: &Path) -> Doubts {
     read(run_dir.join(FILE)).or_else(|| read(lasting_file(run_dir)?)).unwrap_or_default()
 }
 
-/// Writes the file twice. The copy in the run directory works even if the disk is full, and the one in
-/// the state directory outlasts a reboot.
+/// Writes the file twice. The copy in the run directory works even if the disk is full, and the one
+/// in the state directory outlasts a reboot.
 fn write(doubts: &Doubts, run_dir: &Path) -> io::Result<()> {
     let content = serde_json::to_vec(doubts)?;
     let current = replace_file::write(&run_dir.join(FILE), &content, 0o600);

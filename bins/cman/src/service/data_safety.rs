@@ -141,8 +141,8 @@ impl Services<'_> {
         }
 
         confirm(&format!(
-            "Service {name} will start on the disk that {node} sees, whatever it contains. What the \
-             service has written elsewhere is then no longer used."
+            "Service {name} will start on the disk that {node} sees, whatever it contains. What \
+             the service has written elsewhere is then no longer used."
         ))?;
         let question = Question::AcceptDisk { service: name.to_owned(), node: id.get() };
         let answers = inquiry::ask(self.common, &[id], &question)?;

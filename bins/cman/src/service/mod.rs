@@ -262,7 +262,8 @@ pub(crate) fn refuse_unknown_program(
     }
     Err(Failure::new(
         format!("No node has a program {}, so this would protect nothing.", shown(program)),
-        "Nothing was changed. Give the name that `ps -e` shows, and install or start the program first.",
+        "Nothing was changed. Give the name that `ps -e` shows, and install or start the program \
+         first.",
     ))
 }
 

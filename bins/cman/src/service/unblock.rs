@@ -63,8 +63,8 @@ pub(crate) fn run(
 
     let names = listed(&units);
     confirm(&format!(
-        "From now on, anybody can start {names} on this node, and a boot starts what is enabled. If \
-         another node uses the same data, that destroys it."
+        "From now on, anybody can start {names} on this node, and a boot starts what is enabled. \
+         If another node uses the same data, that destroys it."
     ))?;
     replace_file::replace(file, old.as_deref(), list.to_string().as_bytes()).map_err(failed)?;
     for unit in &units {

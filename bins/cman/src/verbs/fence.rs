@@ -46,9 +46,8 @@ pub(super) enum FenceVerb {
         cman fence add n2 pdu port=2")]
     Add(Add),
     /// Set up watchdog fencing for all nodes, and test it
-    #[command(
-        after_help = "Examples:\n  cman fence watchdog pacemakerd postgres\n  cman fence watchdog --test"
-    )]
+    #[command(after_help = "Examples:\n  cman fence watchdog pacemakerd postgres\n  \
+                      cman fence watchdog --test")]
     Watchdog(Watchdog),
     /// Remove one or all fence methods of a node
     Remove {
@@ -407,7 +406,8 @@ pub(super) struct Watchdog {
     timeout: Duration,
     /// Count an untested watchdog, softdog, or that of a virtual machine; never for real data
     #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "yes", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(default_missing_value = "yes", value_parser = BoolishValueParser::new())]
+    #[arg(hide_possible_values = true)]
     risk_data_loss: Option<bool>,
     /// Leave the cluster, and let the watchdog RESET THIS MACHINE, after which it counts as fencing
     #[arg(long, conflicts_with_all = SETTINGS)]

@@ -41,8 +41,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit for a departure that a second signal forces. It does not depend on the cluster's
 /// timeouts, because a machine that shuts down does not wait for ever.
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a second signal waits for protected programs. At a shutdown, systemd may be stopping them
-/// at the same time.
+/// How long a second signal waits for protected programs. At a shutdown, systemd may be stopping
+/// them at the same time.
 const PROGRAM_END_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);

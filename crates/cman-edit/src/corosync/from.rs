@@ -34,8 +34,8 @@ const ENCRYPTION_NOTE_BEFORE_V3: &str =
 const ENCRYPTION_NOTE_V3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to \
                             3.1.10; later releases encrypt, so set it to `on` or `off`";
 
-const ENCRYPTION_NOTE_IMPORT: &str = "is off, but cman encrypts: run `cman key create` on one node, \
-                                      and copy the key to the others";
+const ENCRYPTION_NOTE_IMPORT: &str = "is off, but cman encrypts: run `cman key create` on one \
+                                      node, and copy the key to the others";
 
 /// Converts a `corosync.conf` into a `cluster.conf`. The result is not validated, and may for
 /// example have no nodes. Use [`cman_config::parse`] to check it.

@@ -1,12 +1,12 @@
-//! The list of *blocked* units, which systemd starts only with a permit from the node's *keeper*, the
-//! program that runs its services (KP-15).
+//! The list of *blocked* units, which systemd starts only with a permit from the node's *keeper*,
+//! the program that runs its services (KP-15).
 //!
 //! Each line has a blocked unit, followed by the configured unit of its service. A service's first
 //! line is that of its main unit: the configured one, with any alias resolved. At each reload of
 //! systemd, `packaging/block-generator` turns the list into drop-ins.
 //!
-//! A unit that leaves its service stays in the list. It may be enabled, and would otherwise start at
-//! the next boot, on a disk that another node is using. Only an operator takes it out (KP-50).
+//! A unit that leaves its service stays in the list. It may be enabled, and would otherwise start
+//! at the next boot, on a disk that another node is using. Only an operator takes it out (KP-50).
 
 use super::Composition;
 use cman_config::GENERATED_PREFIX;

@@ -167,8 +167,8 @@ impl Mount {
             && !SHARED_FILE_SYSTEMS.contains(&self.file_system.as_str())
     }
 
-    /// Whether it is on a block device. Any path may be a link to one, but a share of SMB begins with
-    /// two slashes, and a bind mount has no type.
+    /// Whether it is on a block device. Any path may be a link to one, but a share of SMB begins
+    /// with two slashes, and a bind mount has no type.
     pub fn is_on_disk(&self) -> bool {
         self.device.starts_with('/')
             && !self.device.starts_with("//")

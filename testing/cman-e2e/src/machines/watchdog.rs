@@ -22,7 +22,8 @@ use std::{
 
 macro_rules! pass_test {
     () => {
-        r"mkdir -p /var/lib/cman; printf 'earlier-boot\n3750\n5600\n4900\n' >/var/lib/cman/watchdog-test"
+        r"mkdir -p /var/lib/cman
+        printf 'earlier-boot\n3750\n5600\n4900\n' >/var/lib/cman/watchdog-test"
     };
 }
 
@@ -33,8 +34,8 @@ pub const PASS_TEST: &str = pass_test!();
 pub const APPEAR_VIRTUAL: &str = "ln -sf /bin/true /usr/local/bin/systemd-detect-virt";
 
 /// A script that makes a machine look like a physical server with a tested watchdog. It creates
-/// `/dev/watchdog` as a regular file, and runs the guard under `strace`, which makes every `ioctl` on
-/// that file succeed.
+/// `/dev/watchdog` as a regular file, and runs the guard under `strace`, which makes every `ioctl`
+/// on that file succeed.
 pub const FAKE_WATCHDOG: &str = concat!(
     pass_test!(),
     r#"

@@ -207,8 +207,8 @@ pub(super) fn warning(servers: Servers<'_>) -> String {
         [settings.disk.as_str()].into_iter().chain(settings.witness_disk()).collect();
     let is_doomed = servers.testbed.offers(Operation::Pause) && settings.fencing.is_none();
     let pauses = if is_doomed {
-        "\nThe watchdog of a virtual machine does not count, so without `fencing`, expect the trial \
-         to fail."
+        "\nThe watchdog of a virtual machine does not count, so without `fencing`, expect the \
+         trial to fail."
     } else {
         ""
     };

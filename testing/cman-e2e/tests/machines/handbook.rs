@@ -45,10 +45,10 @@ esac
 END
 chmod +x /usr/sbin/fence_ipmilan"#;
 
-/// Succeeds if only the blocks of a cluster's units are left, and `cman status` gives the advice for a
-/// new machine.
-pub(crate) const IS_LIKE_NEW: &str =
-    "! find /etc/cluster /var/lib/cman ! -type d ! -name blocked-units | grep . &&
+/// Succeeds if only the blocks of a cluster's units are left, and `cman status` gives the advice
+/// for a new machine.
+pub(crate) const IS_LIKE_NEW: &str = "\
+! find /etc/cluster /var/lib/cman ! -type d ! -name blocked-units | grep . &&
 ! systemctl list-units --no-legend --type service,timer,socket 'cman*' | grep . &&
 cman status 2>&1 | grep 'cman init'";
 

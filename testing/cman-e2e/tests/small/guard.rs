@@ -46,7 +46,8 @@ impl Guarded {
         let mut conf = Conf::new(3).token(1000);
         let watchdog = directory.path().join("watchdog");
         conf.more = format!(
-            "<guard watchdog=\"{}\" timeout=\"2\" stop_time=\"1\" risk_data_loss=\"1\" programs=\"\"/>",
+            "<guard watchdog=\"{}\" timeout=\"2\" stop_time=\"1\" risk_data_loss=\"1\" \
+             programs=\"\"/>",
             watchdog.display()
         );
         let mut cluster = binaries::cluster(&conf)?;

@@ -1,6 +1,6 @@
-//! Rounds in which the surroundings of the cluster mislead it, with the default settings: a fence device
-//! lies (FR-23), a node sees the wrong disk (KP-48), or a boot would start a unit (KP-50). The service
-//! may have to wait, but the checkers of the data stay on.
+//! Rounds in which the surroundings of the cluster mislead it, with the default settings: a fence
+//! device lies (FR-23), a node sees the wrong disk (KP-48), or a boot would start a unit (KP-50).
+//! The service may have to wait, but the checkers of the data stay on.
 
 use cman_types::lock::MoveTarget;
 use core::time::Duration;
@@ -72,7 +72,8 @@ impl Deployment<'_> {
         self.run_for(CHECK_INTERVAL * 2)
     }
 
-    /// Moves the service to the standby, which sees another disk. Returns whether it has refused that.
+    /// Moves the service to the standby, which sees another disk. Returns whether it has refused
+    /// that.
     fn offer_wrong_disk(&mut self, target: &Target, is_clone: bool) -> Result<bool, Violation> {
         let &Target { holder, standby, index, .. } = target;
         let to = |this: &Self, host: usize| MoveTarget::Node(this.world.hosts[host].node);

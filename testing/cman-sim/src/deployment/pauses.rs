@@ -1,9 +1,9 @@
 //! Rounds in which a hypervisor pauses a machine together with its watchdog.
 //!
-//! With the default settings, that watchdog does not count as fencing, so no shared disk may get two
-//! writers (FR-21). Other *work*, such as an address or a job, runs twice when the machine resumes,
-//! which is called an *overlap*. So does all work if the operator has set `risk_data_loss`. For an
-//! overlap, these rounds check what cman promises instead:
+//! With the default settings, that watchdog does not count as fencing, so no shared disk may get
+//! two writers (FR-21). Other *work*, such as an address or a job, runs twice when the machine
+//! resumes, which is called an *overlap*. So does all work if the operator has set
+//! `risk_data_loss`. For an overlap, these rounds check what cman promises instead:
 //!
 //! - The operator is told of the overlap (OU-07, LK-18).
 //! - The resumed node does not stop its services in an orderly way, because an unmount would write
@@ -119,8 +119,9 @@ impl Deployment<'_> {
         self.end_breach()
     }
 
-    /// The holder of a service with fencing is paused. If its watchdog counts, another node takes the
-    /// service over. Then the old holder must end, the successor must keep running, and the operator must be told.
+    /// The holder of a service with fencing is paused. If its watchdog counts, another node takes
+    /// the service over. Then the old holder must end, the successor must keep running, and the
+    /// operator must be told.
     ///
     /// Returns false if the cluster has no such service with a standby.
     pub(crate) fn pause_holder(&mut self, pause: Pause) -> Result<bool, Violation> {

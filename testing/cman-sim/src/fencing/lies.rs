@@ -1,5 +1,6 @@
-//! Simulates fence devices that report their node as off while it is running, and so confirm a fencing
-//! without having done anything. The product's [`Doubts`] keep such a device from counting (FR-23).
+//! Simulates fence devices that report their node as off while it is running, and so confirm a
+//! fencing without having done anything. The product's [`Doubts`] keep such a device from counting
+//! (FR-23).
 
 use cman_failover_plan::doubts::{Doubts, MethodId};
 use core::time::Duration;

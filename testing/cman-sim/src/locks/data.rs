@@ -1,6 +1,6 @@
 //! Simulates the two ways in which a service can meet the wrong data although its lock is safe
-//! (INV-DATA): a machine sees another disk under the usual name (KP-48), or a boot starts an enabled
-//! unit (KP-50). The product's [`Book`], [`Start`] and [`BlockList`] make the decisions.
+//! (INV-DATA): a machine sees another disk under the usual name (KP-48), or a boot starts an
+//! enabled unit (KP-50). The product's [`Book`], [`Start`] and [`BlockList`] make the decisions.
 
 use cman_service::{
     Work,

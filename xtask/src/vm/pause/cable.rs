@@ -1,5 +1,5 @@
-//! One machine is paused, and the other cannot reach the hypervisor. Both also have their watchdog as
-//! a fence method, but it is paused along with its machine, and must not count (FR-21).
+//! One machine is paused, and the other cannot reach the hypervisor. Both also have their watchdog
+//! as a fence method, but it is paused along with its machine, and must not count (FR-21).
 
 use super::pair::{HYPERVISOR, HostedPair};
 use crate::vm::{cluster::partner_of, suite::Outcome};

@@ -1,5 +1,6 @@
-//! With `--risk-data-loss`, a virtual machine is fenced by its watchdog, which a pause stops too. The
-//! machine then resumes beside its successor, and both use the disk. That is called an *overlap*.
+//! With `--risk-data-loss`, a virtual machine is fenced by its watchdog, which a pause stops too.
+//! The machine then resumes beside its successor, and both use the disk. That is called an
+//! *overlap*.
 //!
 //! cman cannot prevent it. This scenario checks that cman does not make the damage worse by an
 //! orderly stop, which would write stale data, and that it raises an alarm and mails an alert while

@@ -30,8 +30,8 @@ const TOKEN: Duration = Duration::from_secs(10);
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
 /// What step 2 of the guide adds to the configuration, each with the text before which it goes. The
-/// guide's own command cannot set the long timeout that the slow guests need. They are virtual machines,
-/// so their watchdogs need the option that accepts the risk of a pause.
+/// guide's own command cannot set the long timeout that the slow guests need. They are virtual
+/// machines, so their watchdogs need the option that accepts the risk of a pause.
 const ADDITIONS: [(&str, &str); 3] = [
     (r#"<guard timeout=\"30\" risk_data_loss=\"1\"/>"#, "</cluster>"),
     (r#"<fencedevice name=\"guard\" agent=\"fence_cman\"/>"#, "</fencedevices>"),

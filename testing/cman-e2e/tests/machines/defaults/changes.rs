@@ -1,5 +1,5 @@
-//! Tests that a change which cman knows to be unsafe is refused, and that a change takes effect whole
-//! or not at all.
+//! Tests that a change which cman knows to be unsafe is refused, and that a change takes effect
+//! whole or not at all.
 
 use super::{HAS_STANDBY, NEED_DISK, expect_refusal, fenced_cluster};
 use anyhow::{Result, ensure};

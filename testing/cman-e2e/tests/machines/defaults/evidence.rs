@@ -28,7 +28,8 @@ case "$* $action" in
 *) echo "${action:-reboot}" >>/root/actions; test ! -e /root/locked ;;
 esac
 END
-chmod +x /usr/sbin/fence_virsh; cp /usr/sbin/fence_virsh /usr/sbin/fence_scsi; touch /root/actions"#;
+chmod +x /usr/sbin/fence_virsh; cp /usr/sbin/fence_virsh /usr/sbin/fence_scsi
+touch /root/actions"#;
 
 const ADD_HYPERVISOR: &str =
     "for node in n1 n2 n3; do cman fence add $node fence_virsh plug=$node; done";

@@ -13,7 +13,8 @@ fn corosync_conf() -> String {
         format!("node {{\n name: n{id}\n nodeid: {id}\n ring0_addr: {}\n}}\n", Lab::address(id))
     };
     format!(
-        "totem {{\n version: 2\n cluster_name: debian\n crypto_cipher: none\n crypto_hash: none\n}}\n\
+        "totem {{\n version: 2\n cluster_name: debian\n\
+         crypto_cipher: none\n crypto_hash: none\n}}\n\
          quorum {{\n provider: corosync_votequorum\n}}\nnodelist {{\n{}{}}}\n",
         node(1),
         node(2)

@@ -47,7 +47,8 @@ const CHANGING: &str = "init, join, invite, start, stop, backup, restore, reset,
     service move, service test, service stop, service start, service clear, service remove, \
     node add, node confirm-off, node replace, node remove, node drain, node resume, node kill, \
     maintenance begin, maintenance end, config edit, config apply, config import, fence add, \
-    service unblock, fence watchdog, fence remove, fence now, fence confirm, fence unfence, fence pacemaker, \
+    service unblock, fence watchdog, fence remove, fence now, fence confirm, fence unfence, \
+    fence pacemaker, \
     witness add, witness keys, witness remove, witness take, quorum expect, quorum votes, \
     key create, key rotate";
 

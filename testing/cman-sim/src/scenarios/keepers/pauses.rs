@@ -1,9 +1,10 @@
 //! Scenarios in which a hypervisor pauses the machine that runs a service, until another node has
 //! taken the service over.
 //!
-//! The watchdog is paused too. With `risk_data_loss`, the machine counts as fenced without having been reset. When it
-//! resumes, the service runs on two nodes. This overlap must end soon, and must be reported. This
-//! file only lists the cases. Their steps and checks are in `Deployment::pause_holder`.
+//! The watchdog is paused too. With `risk_data_loss`, the machine counts as fenced without having
+//! been reset. When it resumes, the service runs on two nodes. This overlap must end soon, and must
+//! be reported. This file only lists the cases. Their steps and checks are in
+//! `Deployment::pause_holder`.
 
 use cman_config::combinations::{
     Arbiter::{Majority, Witness},
