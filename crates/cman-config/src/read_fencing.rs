@@ -123,8 +123,16 @@ pub(crate) fn report_unfit(
         );
     }
 
-    // A node that has to be unfenced is one that is fenced by cutting it off from the storage.
-    let fences_at_storage = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
+    // A device that has to unfence a node cuts it off from the storage. Only the first method is
+    // judged, because a later one is better than no fencing.
+    let fences_at_storage = fencing.nodes.iter().any(|node| {
+        let is_at_storage = |device: &FenceDevice| {
+            device.has_storage_agent()
+                || node.unfence.iter().flatten().any(|unfences| unfences.name() == device.name())
+        };
+        let first = node.methods.first().and_then(|method| method.devices.as_ref().ok());
+        first.is_some_and(|devices| devices.iter().all(is_at_storage))
+    });
     if two_node
         && fencing.automatic.is_some()
         && fences_at_storage

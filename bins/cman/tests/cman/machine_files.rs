@@ -94,7 +94,12 @@ fn a_reset_deletes_the_passwords_of_fence_devices() {
     let machine = Machine::new().configured();
     let passwords = file(&machine, "passwords");
     machine.write("passwords", "password=secret\n");
-    machine.cman(&format!("fence add n1 /bin/true options_file={}", passwords.display()));
+    let agent = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent.sh");
+    std::os::unix::fs::symlink(agent, file(&machine, "fence_power")).unwrap();
+    let log = file(&machine, "log");
+    let options = format!("options_file={} log={}", passwords.display(), log.display());
+    let added = machine.cman(&format!("fence add n1 fence_power {options}"));
+    assert_eq!(added.code, Some(0), "{}", added.err);
 
     machine.cman("reset --keyfile key -y").done();
     assert!(!passwords.exists());

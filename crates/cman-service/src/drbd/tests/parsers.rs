@@ -143,9 +143,9 @@ fn a_setting_that_makes_a_fault_worse_is_unsafe_only_if_it_risks_data() {
     let without_limit = RUNNING_SETTINGS.replace("\t7; # default", "\t0;");
     assert!(risky_running_settings(&without_limit).concat().contains("`ko-count 0;`"));
 
+    let safe = RUNNING_SETTINGS.replace("\tio-error;", "\tsuspend-io;");
     let with_ping = |interval| {
-        unsafe_running_settings(&RUNNING_SETTINGS.replace("\t1; # seconds", interval), "r0")
-            .concat()
+        unsafe_running_settings(&safe.replace("\t1; # seconds", interval), "r0").concat()
     };
     assert_eq!(with_ping("\t10;"), "", "that is the default of `ping-int`");
     assert!(with_ping("\t20;").contains("needs 21 s to notice a dead peer"));
