@@ -58,6 +58,12 @@ pub(crate) fn fresh_machines(count: usize) -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// The arguments of `cman` that accept the invitation in this text.
+pub(crate) fn join_arguments(printed: &str) -> Option<String> {
+    let invitation = printed.split_whitespace().find(|word| word.starts_with("cman-invite-"))?;
+    Some(format!("join {invitation}"))
+}
+
 #[test]
 fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     let cluster = fresh_machines(4)?;
@@ -69,7 +75,8 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     let lines = done(&cluster, 2, "init alpha n1 n2 n3")?;
     let lines: Vec<&str> = lines.lines().collect();
     let ["On n1:", first, "On n3:", third] = lines[..] else { anyhow::bail!("{lines:?}") };
-    let join = |number, line: &str| done(&cluster, number, line.trim().trim_start_matches("cman"));
+    let join =
+        |number, line: &str| done(&cluster, number, &join_arguments(line).unwrap_or_default());
     let joined = join(1, first)?;
     ensure!(
         joined == "n1 has joined alpha. Members: n1, n2. The cluster has quorum.\n",

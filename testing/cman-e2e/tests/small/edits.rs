@@ -85,7 +85,7 @@ fn a_file_of_another_cluster_is_refused() -> Result<()> {
     let file = watched.cluster.lab().directory().join("other.conf");
     let text = Conf { cluster: "beta".into(), version: 2, ..Scale::short().conf(2) }.to_xml();
     fs::write(&file, text)?;
-    let words = ["names the cluster beta, expected ", "cannot change", "was not changed"];
+    let words = ["names the cluster beta, expected ", "cannot change", "stays in force"];
     refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, EXIT_ERROR, &words)?;
     Ok(())
 }

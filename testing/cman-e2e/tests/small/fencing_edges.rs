@@ -238,10 +238,9 @@ fn nodes_unfence_themselves_when_the_array_has_forgotten_their_keys() -> Result<
     fenced.wait_shown(&[1], &["had to unfence itself"])
 }
 
-/// An array that has lost all keys would report any victim as fenced. So a node whose own key is
-/// missing does not fence at that array (FR-15).
+/// Without `devices`, cman cannot see whether any disk keeps the victim out (FR-15).
 #[test]
-fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
+fn a_fencing_by_reservations_without_devices_does_not_count() -> Result<()> {
     let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
     let mut fenced = three_nodes(QUICK, |text| {
         text.replace("</fence>", unfence).replace("/switch\"", "/fence_mpath\"")
@@ -252,26 +251,15 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
         node.tool_prints(&wait)?;
     }
 
-    // All keys vanish, and node 3 is lost.
-    let missing_keys = ["off-n1", "off-n2", "off-n3"].map(|name| fenced.switch.path(name));
-    for file in &missing_keys {
-        fs::write(file, "")?;
-    }
     fenced.cut_off()?;
-    fenced.wait_shown(&[1], &["may have lost its reservations"])?;
-    ensure!(fenced.switch.lines("begun").is_empty(), "a node without a key has run the agent");
+    fenced.wait_shown(&[1], &["lists no `devices`"])?;
+    ensure!(fenced.switch.lines("begun").is_empty(), "the agent has run");
     let mut unfence_other = fenced.cluster.node(1)?.cman_command();
     refused(
         unfence_other.args(["--yes", "fence", "unfence", "n2"]),
         EXIT_ERROR,
         &["Only n2 itself"],
     )?;
-
-    // Once the survivors have their keys back, the fencing succeeds.
-    for file in &missing_keys[..2] {
-        fs::remove_file(file)?;
-    }
-    fenced.cluster.node(1)?.tool_prints(&wait)?;
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 //! resolve each name once and write the address into the configuration. A machine must still be
 //! able to get a new address later.
 
-use crate::cman::{cman, done, fresh_machines};
+use crate::cman::{cman, done, fresh_machines, join_arguments};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed},
@@ -22,9 +22,9 @@ pub(crate) fn new_cluster(machines: usize, members: usize) -> Result<Cluster> {
     let invitations = done(&cluster, 1, &format!("init alpha {}", names.join(" ")))?;
 
     // `cman init` prints the command with which each of the other nodes joins.
-    let lines = invitations.lines().filter_map(|line| line.trim().strip_prefix("cman "));
+    let lines = invitations.lines().filter_map(join_arguments);
     for (number, line) in (2..).zip(lines) {
-        done(&cluster, number, line)?;
+        done(&cluster, number, &line)?;
     }
     cluster.wait_formed(&numbers, TIMEOUT)?;
     Ok(cluster)

@@ -11,7 +11,7 @@
 //! `fixture.survive(&[&[1]], fault)` causes the fault, and waits until n1 continues alone without a
 //! loss of quorum. A node *acts* while it has quorum.
 
-use crate::cman::{cman, done, fresh_machines};
+use crate::cman::{cman, done, fresh_machines, join_arguments};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{EXIT_ERROR, EXIT_TIMED_OUT, expect_words, printed, refused},
@@ -26,11 +26,10 @@ use cman_e2e::{
 };
 use std::{fs, process::Stdio};
 
-/// Runs a command that prints an invitation, and returns that invitation without the leading
-/// `cman`.
+/// Runs a command that prints an invitation, and returns the arguments that accept it.
 fn join_line(cluster: &Cluster, node: usize, line: &str) -> Result<String> {
     let printed = done(cluster, node, line)?;
-    Ok(printed.split_once("cman ").context("no invitation")?.1.to_owned())
+    join_arguments(&printed).context("no invitation")
 }
 
 fn expect_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {

@@ -242,6 +242,16 @@ fn a_node_without_a_key_counts_a_fencing_only_if_there_is_a_reservation() -> Res
     san.fenced.fence_node(1, &["n3"])
 }
 
+/// An array that has lost all keys would report any victim as fenced.
+#[test]
+fn a_node_whose_own_key_is_missing_does_not_fence() -> Result<()> {
+    let san = San::start("fence_mpath")?.without_fence_services()?;
+    san.remove_key(1)?;
+    refused(&mut san.fence_now()?, EXIT_ERROR, &["may have lost its reservations"])?;
+    ensure!(san.accepts(VICTIM), "a node without a key has run the agent");
+    Ok(())
+}
+
 /// n1 sees its key on both disks, and loses it right afterwards, as if n3 had been faster.
 #[test]
 fn a_node_that_is_fenced_while_it_fences_does_not_regain_its_access() -> Result<()> {

@@ -2,7 +2,7 @@
 //! refused it (CF-02). It comes from a client, or from the *operator's file*, which is this node's
 //! `cluster.conf`.
 
-use super::{overridden, run_command};
+use super::{overridden, run_command, written_files};
 use crate::{
     blocking::in_thread,
     clients::queue::error_replies::error_reply,
@@ -86,7 +86,11 @@ pub(crate) async fn propose_content(
         );
     }
     tracing::info!("a client requested version {version} of the configuration");
-    propose(context, parsed, content).await.err().unwrap_or(Reply::Done)
+    if let Err(refusal) = propose(context, parsed, content).await {
+        return refusal;
+    }
+    written_files::replace_waiting_edit(context).await;
+    Reply::Done
 }
 
 /// Handles a client's request that all members use a version, by proposing the operator's file.

@@ -120,6 +120,26 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     context.configuration.state().set_file_problem(problem);
 }
 
+/// Sets a `cluster.conf` aside that is waiting to be proposed, because the operator of this node
+/// has made another change. The next start would otherwise undo that change.
+pub(super) async fn replace_waiting_edit(context: &Context) {
+    let version = context.configuration.version();
+    let Ok((parsed, _)) = context.configuration.read_file().await else { return };
+    if parsed.config.config_version <= version {
+        return;
+    }
+
+    let path = context.configuration.path().to_owned();
+    let content = context.configuration.state().file_content();
+    let written = in_thread(move || {
+        let found = regular_file::read(&path, u64::MAX)?;
+        write_unless_newer(&path, version, &content, None, Some(&found))
+    });
+    if let Err(error) = written.await {
+        tracing::warn!("the edited configuration file cannot be replaced: {error}");
+    }
+}
+
 /// Replaces the file at `path` with `content`, which has this `version`. A file with a higher
 /// version stays, because it is waiting to be proposed. The exception is a file with the
 /// `overruled` text, which has lost against the configuration of another partition. A file is
