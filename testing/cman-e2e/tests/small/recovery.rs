@@ -146,7 +146,7 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
     refused(&mut cman(&cluster, 1, "status")?, EXIT_ERROR, &["removed", "cman reset"])?;
     done(&cluster, 1, "reset -y")?;
     expect_words(&done(&cluster, 1, &join)?, &["Members: n2, n1"])?;
-    expect_words(&done(&cluster, 1, "fence list")?, &["false-n1"])
+    expect_words(&done(&cluster, 1, "fence list")?, &["fake-n1"])
 }
 
 /// The two restored nodes would be a majority by their configured votes. But a restored node has no
