@@ -86,10 +86,15 @@ pub(crate) async fn propose_content(
         );
     }
     tracing::info!("a client requested version {version} of the configuration");
+    // A node that removes itself ends soon after the switch, so the reply must not wait for a file.
+    let on_disk = context.configuration.read_file().await;
+    let has_waiting_edit = on_disk.is_ok_and(|(file, _)| file.config.config_version > version);
     if let Err(refusal) = propose(context, parsed, content).await {
         return refusal;
     }
-    written_files::replace_waiting_edit(context).await;
+    if has_waiting_edit {
+        written_files::replace_waiting_edit(context).await;
+    }
     Reply::Done
 }
 

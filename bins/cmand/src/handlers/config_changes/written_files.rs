@@ -124,11 +124,6 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
 /// has made another change. The next start would otherwise undo that change.
 pub(super) async fn replace_waiting_edit(context: &Context) {
     let version = context.configuration.version();
-    let Ok((parsed, _)) = context.configuration.read_file().await else { return };
-    if parsed.config.config_version <= version {
-        return;
-    }
-
     let path = context.configuration.path().to_owned();
     let content = context.configuration.state().file_content();
     let written = in_thread(move || {
