@@ -172,11 +172,14 @@ impl PairWithStore {
     fn reset(&self) -> Result<()> {
         let machines = &self.reader.machines;
         machines.run(1, "systemctl enable nginx cman-key-rotation.timer && cman --yes reset")?;
-        // Nothing of the cluster is left, and nginx runs only if it is started by hand.
+        // Nothing of the cluster is left, and nginx runs only after it has been unblocked.
         machines.run(1, IS_LIKE_NEW)?;
         machines.run(1, "! pidof nginx && ! ip address | grep 10.77.0.5")?;
-        machines.run(1, "! systemctl is-enabled nginx cman-key-rotation.timer")?;
-        machines.run(1, "systemctl start nginx && pidof nginx").map(drop)
+        machines.run(1, "! systemctl is-enabled cman-key-rotation.timer")?;
+        machines.run(1, "systemctl start nginx && ! pidof nginx")?;
+        machines
+            .run(1, "cman --yes service unblock && systemctl start nginx && pidof nginx")
+            .map(drop)
     }
 
     /// Causes the situation that a section of the page is about. Returns whether the client may see
