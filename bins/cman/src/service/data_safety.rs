@@ -43,13 +43,16 @@ impl Services<'_> {
         let others = config.working_nodes().filter(|node| !will_block(node));
         let others: Vec<_> =
             others.map(|node| node.id).filter(|id| snapshot.is_member(*id)).collect();
-        for unit in service.steps.iter().filter_map(Step::unit).filter(|_| !others.is_empty()) {
+        if others.is_empty() {
+            return Ok(());
+        }
+
+        for unit in service.steps.iter().filter_map(Step::unit) {
             let question = Question::Describe(unit.to_owned());
             for (node, lines) in inquiry::ask(self.common, &others, &question)? {
-                let has = |wanted: fn(&Line) -> bool| lines.iter().any(wanted);
-                if has(|line| matches!(line, Line::Enabled(_)))
-                    && has(|line| matches!(line, Line::NeedsFencing(_)))
-                {
+                let is_enabled = lines.iter().any(|line| matches!(line, Line::Enabled(_)));
+                let needs_disk = lines.iter().any(|line| matches!(line, Line::NeedsFencing(_)));
+                if is_enabled && needs_disk {
                     let node = snapshot.name(node);
                     return Err(Failure::new(
                         format!(
@@ -74,7 +77,8 @@ impl Services<'_> {
         config: &Config,
         snapshot: &Snapshot,
     ) -> Result<Option<String>, Failure> {
-        if old.is_none_or(|old| old.steps != service.steps) && service.fencing {
+        let has_new_steps = old.is_none_or(|old| old.steps != service.steps);
+        if has_new_steps && service.fencing {
             self.refuse_enabled_elsewhere(old, service, config, snapshot)?;
         }
 
@@ -105,7 +109,6 @@ impl Services<'_> {
             }
         }
 
-        let has_new_steps = old.is_none_or(|old| old.steps != service.steps);
         Ok((has_new_steps && !local_state.is_empty()).then(|| {
             format!(
                 "Service {name} keeps data in {}, and cman copies no data. After a failover, the \

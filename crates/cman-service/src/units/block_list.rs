@@ -44,8 +44,8 @@ impl BlockList {
         for line in text.lines() {
             if let Some(unit) = line.strip_prefix(DISK_USER) {
                 list.disk_users.push(unit.to_owned());
-            } else if let Some((unit, owner)) =
-                line.split_once(' ').filter(|_| !line.starts_with('#'))
+            } else if !line.starts_with('#')
+                && let Some((unit, owner)) = line.split_once(' ')
             {
                 let block = |owner: &str| Block { unit: unit.to_owned(), owner: owner.to_owned() };
                 match owner.strip_prefix(FORMER) {

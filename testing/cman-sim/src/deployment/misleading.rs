@@ -79,7 +79,7 @@ impl Deployment<'_> {
         let to = |this: &Self, host: usize| MoveTarget::Node(this.world.hosts[host].node);
 
         // A move away and back gives the standby the latest mark, and leaves the clone behind.
-        let clone = self.keepers.data.mark(index).filter(|_| is_clone);
+        let clone = if is_clone { self.keepers.data.mark(index) } else { None };
         for host in [standby, holder] {
             self.move_service(holder, &target.service.name, to(self, host));
             if !self

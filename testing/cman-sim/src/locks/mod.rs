@@ -389,7 +389,8 @@ impl Keepers {
         system.advance(now, chance);
 
         let mirror = self.mirror.as_mut().filter(|mirror| mirror.hosts().contains(&host));
-        let (machines, data) = (&mut self.machines, &mut self.data);
+        let machines = &mut self.machines;
+        let data = &mut self.data;
         let mut around =
             Surroundings { world, system, machines, mirror, data, now, chance, begun: Vec::new() };
         keeper.run(&mut around);
