@@ -191,9 +191,6 @@ pub struct RunningNode {
     /// Whether this run of the daemon has sent a `Reject` frame, with which it refuses another
     /// node.
     pub has_rejected: bool,
-    /// The host from which it has last received a hello while that host had a newer configuration,
-    /// and when that was.
-    pub heard_newer_config: Option<(Real, usize)>,
     /// It was requested to leave.
     pub leaving: bool,
     /// It grants no more locks, because it is about to leave.

@@ -67,7 +67,7 @@ pub fn check(
 
     // A view change can wait a long time for the vote of a quorum device. The fault that caused the
     // view change happened before that wait, so the period is counted back from its start.
-    let look_back = nanos(host.cluster.silence_limit()) * UNDISTURBED_TOKENS;
+    let look_back = nanos(host.in_force().silence_limit()) * UNDISTURBED_TOKENS;
     let Some(since) = running.device_asked_at.unwrap_or(now).checked_sub(look_back) else {
         return Ok(());
     };
@@ -78,13 +78,6 @@ pub fn check(
     // (`docs/manual/concepts.md`, "Two nodes fail in quick succession").
     let faulty_hosts = (0..hosts.len()).filter(|&other| period.was_faulty(other)).count();
     if faulty_hosts > 1 || period.healthy_node(index).is_none() {
-        return Ok(());
-    }
-
-    // A faulty coordinator may have switched to a new configuration alone. Nodes that hear of this
-    // give way to that configuration, and renew no lease until they have it too (R-193; see "The
-    // coordinator fails during a change of the configuration" in `docs/manual/concepts.md`).
-    if (0..hosts.len()).any(|other| period.gave_way_to_faulty_coordinator(other)) {
         return Ok(());
     }
 
@@ -139,21 +132,6 @@ impl Period<'_> {
             (0..self.hosts.len()).filter(|&other| self.was_disturbed(index, other)).count();
         let cut_off = disturbed_paths * 2 > self.hosts.len();
         host.observed && (crashed || stalled || cut_off)
-    }
-
-    /// Whether a host has heard from its coordinator, which is faulty, of a newer configuration
-    /// that the host itself still does not have.
-    fn gave_way_to_faulty_coordinator(&self, index: usize) -> bool {
-        let host = &self.hosts[index];
-        let Some(running) = &host.running else { return false };
-        let Some((heard_at, sender)) = running.heard_newer_config else { return false };
-        let Some(sender_host) = self.hosts.get(sender) else { return false };
-
-        let earlier_view = running.earlier_view.as_ref().map(|(_, view)| view);
-        let mut views = running.view.iter().chain(earlier_view);
-        let was_coordinator = views.any(|view| view.id.coordinator.node == sender_host.node);
-        let is_behind = host.in_force().config_version < sender_host.in_force().config_version;
-        heard_at >= self.since && was_coordinator && is_behind && self.was_faulty(sender)
     }
 
     /// The node of a host, if it has run all the time without a stall, has had quorum until just

@@ -216,6 +216,7 @@ impl Deployment<'_> {
     pub(super) fn kill_machine(&mut self, host: usize) {
         self.world.log(host, || "is dead".to_owned());
         self.note_surviving_copy(host);
+        self.note_known_promise(host);
         self.keepers.machines.power_off(self.world, host);
         self.keepers.machines.dead.insert(host);
     }

@@ -39,7 +39,7 @@ pub(super) const STOP: Duration = seconds(30);
 pub(super) const START: Duration = seconds(10);
 /// From the loss of a node until its locks are granted to others: the longest token timeout, wait
 /// for the witness, `post_fail_delay` and fence agent that the simulator draws.
-const FENCING: Duration = seconds(45);
+pub(super) const FENCING: Duration = seconds(45);
 /// Three runs of a check that each time out, with the pauses between them.
 pub(super) const FAILED_CHECKS: Duration = seconds(22);
 /// For how long DRBD holds writes back when replication is cut. It has to notice the cut, and the

@@ -10,7 +10,7 @@
 use cman_config::combinations::Arbiter;
 use cman_node::Status;
 use cman_service::{Work, reports::Reports};
-use cman_types::{MemberId, NodeId, witness::ViewName};
+use cman_types::{NodeId, witness::ViewName};
 use core::time::Duration;
 
 use super::{Deployment, MAIN_SERVICE, layout::one_of};
@@ -203,7 +203,6 @@ impl Deployment<'_> {
     fn suffer_series(&mut self, series: &[(Kind, Duration)]) -> Check {
         let on = self.draw_host();
         let timing = self.world.hosts[on].in_force().timing();
-        let daemons = self.daemons();
         let before = self.holdings(on);
 
         for &(kind, length) in series {
@@ -214,9 +213,7 @@ impl Deployment<'_> {
 
         self.run_for(AFTERMATH)?;
         let after = self.holdings(on);
-        // If a daemon has restarted, for example by a fencing from an earlier round, services may
-        // move.
-        if self.daemons() == daemons && after != before {
+        if after != before {
             let what = format!("{series:?} turned {before:?} into {after:?}");
             return self.fail("a tolerated interruption stops no service", what);
         }
@@ -235,7 +232,6 @@ impl Deployment<'_> {
 
         let hosts = self.living_hosts();
         let sender = self.draw_host();
-        let daemons = self.daemons();
         let before = self.membership();
         let resets_before = self.keepers.machines.watchdog_resets;
 
@@ -274,10 +270,6 @@ impl Deployment<'_> {
             let what = format!("{kind:?} for {length:?} has let a watchdog fire");
             return self.fail("a tolerated interruption resets no machine", what);
         }
-        // A fencing from an earlier round may have restarted a machine, which changes the view.
-        if self.daemons() != daemons {
-            return Ok(());
-        }
 
         self.world.coverage.count_one(CoveragePoint::ToleratedOutages);
         let deliveries =
@@ -299,8 +291,8 @@ impl Deployment<'_> {
         self.living_hosts().into_iter().map(|host| status(self.world, host))
     }
 
-    /// Whether all living hosts are members with a full lease, and none is late with its
-    /// heartbeats.
+    /// Whether all living hosts are members with a full lease, none is late with its heartbeats,
+    /// and no fencing from an earlier round is still under way.
     pub(super) fn is_calm(&self) -> bool {
         let is_calm = |status: Status| {
             status.working && status.patience.has_long_lease && status.patience.late.is_empty()
@@ -309,12 +301,8 @@ impl Deployment<'_> {
             .into_iter()
             .all(|host| self.is_configured(host) && !self.world.is_stalled(host))
             && self.common_member().is_some()
+            && !self.keepers.machines.is_fencing_under_way(self.world)
             && self.statuses().all(|status| status.is_some_and(is_calm))
-    }
-
-    /// The id of each host's daemon. It changes with each restart.
-    fn daemons(&self) -> Vec<Option<MemberId>> {
-        self.world.hosts.iter().map(|host| host.me()).collect()
     }
 
     fn membership(&self) -> Membership {

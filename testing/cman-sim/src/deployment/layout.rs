@@ -106,6 +106,11 @@ impl Layout {
         }
     }
 
+    /// The same with the default timeouts, and a tolerance of 5 s for outages and pauses.
+    pub(crate) const fn with_default_times(self) -> Self {
+        Self { has_default_times: true, tolerance_ms: Some(5000), ..self }
+    }
+
     /// Draws a layout. `nodes` prescribes the number of nodes, and `only` the arbiter.
     pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>, only: Option<Arbiter>) -> Self {
         let rows = SIMULATED.iter().filter(|row| only.is_none_or(|only| row.arbiter == only));

@@ -24,6 +24,7 @@
 //! | `no_harm` | rounds with a fault that no failover can cure, which cman must not make worse |
 //! | `shutdown` | orderly shutdowns of machines |
 //! | `recurring_hang` | rounds in which a program hangs soon after each start |
+//! | `comebacks` | rounds in which a service must return, or stay, without a standby to help |
 //! | `two_faults` | rounds in which two things go wrong together |
 //! | `outages` | the check of `two_faults`: whether the healthy nodes could run a service |
 //! | `reshaping` | rounds that add a node, or add or remove the witness |
@@ -38,6 +39,7 @@
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
+pub(crate) mod comebacks;
 mod confirm_off;
 mod countdowns;
 mod faults;
@@ -71,7 +73,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    clock::{nanos, up_to},
+    clock::{Real, nanos, up_to},
     cluster::Cluster,
     faults::Faults,
     locks::{Keepers, drbd::Mirror, system::RESOURCES},
@@ -114,6 +116,10 @@ pub(crate) struct Deployment<'a> {
     /// When one of the two hosts with a DRBD copy dies, this records whether the other one knew
     /// that its own copy was current.
     surviving_proof: Option<replication::CopyProof>,
+    /// When the nodes last began to differ in their votes or times.
+    rules_varied_at: Real,
+    /// For each dead host, the daemons that knew the promise of its guard when it died.
+    promise_known_to: BTreeMap<usize, Vec<MemberId>>,
 }
 
 /// Runs one seed. If the cluster has a *witness*, a tie-breaker with a log on shared storage, that
@@ -194,6 +200,8 @@ impl<'a> Deployment<'a> {
             names: 0,
             maintenance_ends: BTreeMap::new(),
             surviving_proof: None,
+            rules_varied_at: 0,
+            promise_known_to: BTreeMap::new(),
         }
     }
 
@@ -229,7 +237,7 @@ impl<'a> Deployment<'a> {
     }
 
     fn run_random_round(&mut self) -> Check {
-        const TOTAL_WEIGHT: u64 = 62;
+        const TOTAL_WEIGHT: u64 = 66;
 
         let victim = self.draw_victim();
         // The width of each range is the weight of that kind of round.
@@ -237,7 +245,7 @@ impl<'a> Deployment<'a> {
             // With DRBD, this first arm replaces some of the kinds below. Those either could give a
             // lock two holders, which the protection of the copies assumes never to happen
             // (INV-LOCK, INV-COPY), or check time limits that are longer with DRBD.
-            0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim),
+            0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim),
             0 | 1 => self.break_assumption(victim),
             2 => self.reinstall(victim),
             3 | 4 => self.lose_for_good(victim),
@@ -255,7 +263,8 @@ impl<'a> Deployment<'a> {
             33..44 => self.break_some_two(victim),
             44..50 => self.interrupt_repeatedly(victim),
             50..58 => self.suffer_some_shared_problem(victim),
-            58.. => self.suffer_some_pause(victim),
+            58..62 => self.suffer_some_pause(victim),
+            62.. => self.expect_some_comeback(victim),
         }
     }
 

@@ -65,6 +65,13 @@ impl Deployment<'_> {
         Cluster::of_conf(text).ok().map(Rc::new)
     }
 
+    /// Suspends the checkers that know only one set of votes and times, until the next recovery
+    /// after which all nodes have the same again.
+    pub(super) fn vary_rules(&mut self) {
+        self.world.rules_vary = true;
+        self.rules_varied_at = self.world.now;
+    }
+
     /// Proposes a configuration, together with the id of the cluster key that goes with it.
     fn submit(
         &mut self,
@@ -74,7 +81,9 @@ impl Deployment<'_> {
     ) -> Result<bool, Violation> {
         // Any node may switch to the new file from now on, even if the command fails here. So the
         // checkers can no longer assume that all nodes have the same votes and times.
-        self.world.rules_vary |= !next.has_same_rules(self.world.hosts[on].in_force());
+        if !next.has_same_rules(self.world.hosts[on].in_force()) {
+            self.vary_rules();
+        }
         let file = self.world.config_file(next, key);
         Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
             && self.wait_until(CHANGE_TIME, |this| this.world.hosts[on].in_force() == next)?)

@@ -162,7 +162,9 @@ impl Deployment<'_> {
         // checkers of votes and leases must therefore be suspended.
         let stops_clock = pause.timers == Timers::AllStandStill;
         self.world.votes.may_split_brain = stops_clock;
-        self.world.rules_vary |= stops_clock;
+        if stops_clock {
+            self.vary_rules();
+        }
 
         self.keepers.machines.pause(self.world, host, pause.length, pause.timers);
         if !pause.cut_off_for.is_zero() {

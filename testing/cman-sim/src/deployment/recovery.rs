@@ -6,7 +6,10 @@
 //! anything false. So the run fails only in a dead end, from which no honest command leads out. A
 //! parameter `on` is the host on which the operator gives commands and reads the status.
 
-use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
+use cman_config::{
+    Parsed, ServiceConfig,
+    combinations::{Arbiter, FenceKind},
+};
 use cman_failover_plan::recovery::Purpose;
 use cman_replicated::{
     fencing::Standing,
@@ -22,6 +25,7 @@ use super::{Deployment, POLL_INTERVAL, operator::FencedMachine};
 use crate::{
     clock::nanos,
     fencing::observe,
+    host::Host,
     locks::system::{Part, index_of},
     scenarios::helpers::status,
     violation::Check,
@@ -35,6 +39,8 @@ const LAST_RESORT_DELAY: Duration = Duration::from_secs(90);
 const RECOVERY_MAX: Duration = Duration::from_secs(400);
 /// For how long nothing may be missing before the cluster counts as recovered.
 const STABLE_TIME: Duration = Duration::from_secs(1);
+/// Longer than the leases and promises of any configuration that a round draws.
+const OLD_RULES_LAST: Duration = Duration::from_secs(60);
 const REBOOT_TIME: Duration = Duration::from_secs(1);
 
 impl Deployment<'_> {
@@ -88,7 +94,21 @@ impl Deployment<'_> {
 
         self.follow_arbiter();
         self.note_known_off();
+        self.end_varying_rules();
         Ok(())
+    }
+
+    /// Resumes the checkers that know only one set of votes and times, once the machines that are
+    /// nodes all have the same, and no lease or promise of earlier ones is left.
+    fn end_varying_rules(&mut self) {
+        let hosts = &self.world.hosts[..self.layout.nodes];
+        let are_same = hosts.iter().all(|host| {
+            host.in_force().has_same_rules(hosts[0].in_force())
+                && host.in_force().position(host.node).is_some()
+        });
+        if are_same && self.world.now >= self.rules_varied_at + nanos(OLD_RULES_LAST) {
+            self.world.rules_vary = false;
+        }
     }
 
     /// A node whose service cannot be stopped leaves the cluster in order to be fenced. The
@@ -258,9 +278,39 @@ impl Deployment<'_> {
         Ok(())
     }
 
+    /// Notes which daemons know the promise of the guard of a host that is about to die.
+    pub(super) fn note_known_promise(&mut self, dying: usize) {
+        let node = self.world.hosts[dying].node;
+        let view = self.world.hosts[dying].view().map(|view| view.id);
+        let knows_promise = |&host: &usize| {
+            let status = observe(self.world, host);
+            self.world.hosts[host].view().map(|view| view.id) == view
+                && status.and_then(|status| status.of(node)?.guard_ms).is_some()
+        };
+        let knowing = self.living_hosts().into_iter().filter(knows_promise);
+        let daemons = knowing.filter_map(|host| self.world.hosts[host].me()).collect();
+        self.promise_known_to.insert(dying, daemons);
+    }
+
+    /// Whether the cluster has the means to fence a dead host. It lacks them if the host has no
+    /// fence method, or if that is its watchdog and no running daemon has seen the promise of its
+    /// guard (`docs/manual/failover-times.md`, "When the cluster starts without a node").
+    fn can_fence_dead(&self, on: usize, dead: usize) -> bool {
+        let Some(parsed) = self.world.hosts[on].in_force().parsed() else { return false };
+        let knowing = self.promise_known_to.get(&dead).map_or(&[][..], Vec::as_slice);
+        let is_promise_known =
+            self.world.hosts.iter().filter_map(Host::me).any(|daemon| knowing.contains(&daemon));
+        match FenceKind::of(&parsed.fencing, self.world.hosts[dead].node) {
+            FenceKind::Power | FenceKind::Storage => true,
+            // The fence device of a dead machine has no power either.
+            FenceKind::Guard | FenceKind::PowerThenGuard => is_promise_known,
+            FenceKind::Unfenced | FenceKind::Mixed => false,
+        }
+    }
+
     /// Confirms that the dead nodes for whose fencing a lock is waiting are off. If the cluster has
-    /// already stored that a node is off, it gets no confirmation and must stop waiting by itself.
-    /// The run fails if it still waits when the recovery `is_overdue`.
+    /// already stored that a node is off, it must stop waiting before the recovery `is_overdue`. If
+    /// it can fence the node, it gets no confirmation either.
     fn confirm_awaited_fencings(&mut self, on: usize, is_overdue: bool) -> Check {
         let awaited: BTreeSet<_> =
             self.living_hosts().into_iter().flat_map(|host| self.awaited_nodes(host)).collect();
@@ -270,10 +320,13 @@ impl Deployment<'_> {
                 continue;
             }
 
-            if !self.keepers.machines.known_off.contains(&host) {
+            if self.keepers.machines.known_off.contains(&host) {
+                if is_overdue {
+                    let what = format!("{node:?} is awaited again");
+                    return self.fail("a fencing is remembered", what);
+                }
+            } else if !self.can_fence_dead(on, host) {
                 self.confirm_fenced(on, node, FencedMachine::Current);
-            } else if is_overdue {
-                return self.fail("a fencing is remembered", format!("{node:?} is awaited again"));
             }
         }
         Ok(())
@@ -341,7 +394,8 @@ impl Deployment<'_> {
     }
 
     /// Some dead machines return. They do so one by one, so that they cannot form a second cluster
-    /// beside the nodes on which the operator has declared them off.
+    /// beside the nodes on which the operator has declared them off. In `comebacks`, they return
+    /// together.
     pub(super) fn repair_machines(&mut self) -> Check {
         for host in self.keepers.machines.dead.clone() {
             if self.is_configured(host) && self.once_in(3) {

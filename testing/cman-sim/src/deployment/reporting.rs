@@ -53,7 +53,7 @@ const ANNOUNCED_WITHIN: Duration = seconds(45);
 /// All alerts about an outage are sent within this time after its end. It covers the pause between
 /// two messages, and the time for which events are collected for the second one.
 const AFTERMATH: Duration = seconds(80);
-/// A service that needs longer to return is waiting for an operator, which other rounds judge.
+/// Longer than an incident and the longest back-off after it.
 const RETURN_MAX: Duration = seconds(400);
 /// A reboot, or the time in which the service cannot start, lasts this long plus a random extra.
 const INCIDENT_MIN: Duration = seconds(20);
@@ -164,16 +164,18 @@ impl Deployment<'_> {
 
         self.follow(watch, &target, RETURN_MAX, |watch| watch.back_at.is_some())?;
         self.repair_parts();
-        if let (Some(down_at), Some(back_at)) = (watch.down_at, watch.back_at) {
-            self.follow(watch, &target, AFTERMATH, |_| false)?;
-            self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
-            self.judge_alerts(watch, back_at)?;
+        let (Some(down_at), Some(back_at)) = (watch.down_at, watch.back_at) else {
+            let what = format!("{} is not back after {incident:?}", watch.service);
+            return self.fail("served after an incident", what).map(|()| true);
+        };
+        self.follow(watch, &target, AFTERMATH, |_| false)?;
+        self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
+        self.judge_alerts(watch, back_at)?;
 
-            // The alarm about a failed start lasts until a start succeeds on that node (KP-17;
-            // `docs/manual/alarms.md`, "service-obstacle").
-            if was_healthy && incident != Incident::BrokenEverywhere {
-                self.expect_healthy(incident)?;
-            }
+        // The alarm about a failed start lasts until a start succeeds on that node (KP-17;
+        // `docs/manual/alarms.md`, "service-obstacle").
+        if was_healthy && incident != Incident::BrokenEverywhere {
+            self.expect_healthy(incident)?;
         }
         Ok(true)
     }

@@ -78,6 +78,8 @@ pub(crate) enum Mishap {
     HungBackend,
     /// The service stops answering its health check there.
     FailingCheck,
+    /// The service stops answering its health check, until it is restarted.
+    Hang,
     /// The service never finishes starting there.
     EndlessStart,
     /// The service fails its health check there, if it has one, and never finishes stopping.
@@ -109,6 +111,7 @@ impl Mishap {
         Self::Crash,
         Self::HungBackend,
         Self::FailingCheck,
+        Self::Hang,
         Self::EndlessStart,
         Self::EndlessStop,
         Self::DeadGuard,
@@ -218,7 +221,8 @@ impl Deployment<'_> {
     /// has no suitable service.
     pub(crate) fn break_two(&mut self, coincidence: Coincidence) -> Result<bool, Violation> {
         let is_unfenced = self.layout.fencing == FenceKind::Unfenced;
-        let needs_check = coincidence.first.0 == Mishap::FailingCheck;
+        let needs_check = coincidence.first.0 == Mishap::FailingCheck
+            || [coincidence.first.0, coincidence.second.0].contains(&Mishap::Hang);
         // This fault only selects a suitable service, and is not injected.
         let similar_fault =
             if is_unfenced || needs_check { Fault::FailingCheck } else { Fault::Glitch };
@@ -297,10 +301,12 @@ impl Deployment<'_> {
 
     fn inject_mishap(&mut self, (mishap, host): (Mishap, usize), target: &Target) -> Check {
         self.world.log(host, || format!("suffers {mishap:?}"));
+        let now = self.world.hosts[host].clock.local(self.world.now);
         let program = &mut self.keepers.system(host).defects.programs[target.index];
         match mishap {
             // Without a health check, cman could not notice this fault, so it is left out.
             Mishap::FailingCheck => program.is_unresponsive = target.service.check.is_some(),
+            Mishap::Hang => program.hangs_if_started_before = now,
             Mishap::EndlessStart => program.never_starts = true,
             // The failing health check makes cman try to stop the service.
             Mishap::EndlessStop => {

@@ -76,6 +76,10 @@ impl SimulatedGuard {
         self.renewed_at += span;
     }
 
+    pub(super) fn has_stopped_renewing(&self, now: Instant) -> bool {
+        self.is_dead || now.since(self.renewed_at) > INTERVAL * 2
+    }
+
     /// Makes the promise, if the running daemon does not have it yet. If the configured times have
     /// changed, the guard first withdraws its old promise and waits for the reply, as the real
     /// guard does. It changes its times only while the node has quorum.

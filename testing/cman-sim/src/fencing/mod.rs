@@ -38,7 +38,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     clock::{Real, nanos},
-    host::LeasePage,
+    host::{Host, LeasePage},
     random_run::{is_fully_formed, liveness_bound},
     scenarios::helpers::expect,
     violation::{Check, Violation},
@@ -210,6 +210,17 @@ impl Machines {
     /// Whether the daemon has ended itself, and stays down until a boot or an operator starts it.
     pub(crate) fn has_dropped_out(&self, host: usize) -> bool {
         self.machines[host].departure.has_dropped_out
+    }
+
+    /// Whether a device or a watchdog may be about to reset a machine.
+    pub(crate) fn is_fencing_under_way(&self, world: &World) -> bool {
+        let is_unrenewed = |(machine, host): (&Machine, &Host)| {
+            let now = host.clock.local(world.now);
+            machine.guard.as_ref().is_some_and(|guard| guard.has_stopped_renewing(now))
+        };
+        !self.commands.is_empty()
+            || self.fencer().is_some()
+            || self.machines.iter().zip(&world.hosts).any(is_unrenewed)
     }
 
     /// The disk array forgets the keys with which the machines have registered, so all lose access.

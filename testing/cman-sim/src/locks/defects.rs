@@ -2,6 +2,7 @@
 //! programs of its services. A reboot does not repair them.
 
 use cman_service::check_result::FailureKind;
+use cman_types::Instant;
 use core::time::Duration;
 
 use super::system::RESOURCES;
@@ -26,6 +27,8 @@ pub(crate) struct ProgramDefects {
     pub(crate) never_stops: bool,
     /// It runs, but serves no client and fails its check.
     pub(crate) is_unresponsive: bool,
+    /// It hangs if it was started before this time, so a restart cures it.
+    pub(crate) hangs_if_started_before: Instant,
     /// After each start, it serves no client until it has been running for this long.
     pub(crate) recovers_for: Option<Duration>,
     /// Its clients overload it once it has been running for this long.

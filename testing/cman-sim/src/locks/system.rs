@@ -151,6 +151,7 @@ impl System {
         let is_recovering =
             program.recovers_for.is_some_and(|time| self.now < chain.started_at + time);
         !program.is_unresponsive
+            && chain.started_at >= program.hangs_if_started_before
             && !is_recovering
             && !self.is_overloaded(index)
             && (has_disk || !work.fencing)

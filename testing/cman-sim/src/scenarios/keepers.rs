@@ -9,6 +9,7 @@
 //! The *holder* is the node that has the lock. A service consists of *steps*, such as mounts and
 //! systemd units. `PATIENCE` is longer than the slowest stop or fencing.
 
+mod comebacks;
 mod drbd;
 mod half_broken;
 mod misleading;
@@ -72,6 +73,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(no_harm::all())
+        .chain(comebacks::all())
         .chain(misleading::all())
         .chain(pauses::all())
         .chain(reporting::all())

@@ -223,9 +223,8 @@ pub struct World {
     /// are then checked for a split brain.
     pub configurations_change: bool,
     /// Whether nodes may have configurations with different votes or times, or a clock has stood
-    /// still. The checkers that compute with votes and times are then skipped for the rest of the
-    /// run. That is a limit of these checkers, which know only one set of rules. The product keeps
-    /// its guarantees across a change of configuration.
+    /// still. The checkers that compute with votes and times are skipped meanwhile, because they
+    /// know only one set of rules. Those of INV-QUORUM and INV-MAJORITY are not.
     pub rules_vary: bool,
 
     /// How often a node has reported two holders of a lock (LK-11).

@@ -285,10 +285,10 @@ impl World {
     /// A host has lost quorum. That is an error if it belongs to a majority whose members could all
     /// reach each other.
     fn check_connected_majority(&self, index: usize) -> Check {
-        if self.votes.may_split_brain || self.rules_vary {
+        if self.votes.may_split_brain {
             return Ok(());
         }
-        let cluster = &self.hosts[index].cluster;
+        let cluster = self.hosts[index].in_force();
         // The checker also gets the hosts that have lost quorum at about the same time.
         let recent = self.now.saturating_sub(2 * nanos(cluster.heartbeat_interval()));
         let lost = self.lost_quorum.iter().rev().take_while(|(at, _)| *at >= recent);

@@ -185,7 +185,6 @@ fn running_node(node: Node, host: &Host, me: MemberId, now: Real) -> RunningNode
         remembered: None,
         stop_expected: false,
         has_rejected: false,
-        heard_newer_config: None,
         leaving: false,
         is_handing_over: false,
         dirty: false,

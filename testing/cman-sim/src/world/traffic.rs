@@ -297,25 +297,10 @@ impl World {
             let local = host.clock.local(self.now);
             note_evidence(host, &datagram.content, local);
         }
-        self.note_newer_config(index, datagram);
 
         if !self.is_stalled(index) {
             self.work.input(index);
             self.wake(index);
-        }
-    }
-
-    /// Records whether a datagram that a host has received is the hello of a host with a newer
-    /// configuration.
-    fn note_newer_config(&mut self, index: usize, datagram: &Datagram) {
-        let Some(sender) = datagram.host else { return };
-        // The sender may have been removed from the simulation, and then has no version.
-        let version = |host: usize| Some(self.hosts.get(host)?.in_force().config_version);
-        if datagram.content.kinds.has(FrameKind::Hello)
-            && version(sender) > version(index)
-            && let Some(running) = &mut self.hosts[index].running
-        {
-            running.heard_newer_config = Some((self.now, sender));
         }
     }
 

@@ -36,9 +36,9 @@ const PAUSE_AND_JUMP: Pause = Pause { timers: Timers::WatchdogStandsStill, ..PAU
 
 // All these clusters are fenced by watchdogs (`Guard`). A pair has a witness as its tie-breaker,
 // which keeps a log on a shared disk if `has_disk` is set.
-const THREE: Layout = with_default_times(Layout::new(3, Majority, Guard));
+const THREE: Layout = Layout::new(3, Majority, Guard).with_default_times();
 const PAIR: Layout =
-    Layout { has_disk: true, ..with_default_times(Layout::new(2, Witness, Guard)) };
+    Layout { has_disk: true, ..Layout::new(2, Witness, Guard).with_default_times() };
 const DRBD: Layout = Layout { has_drbd: true, has_disk: false, ..PAIR };
 
 /// The name, description, cluster and pause of each scenario. A description begins with the rules
@@ -52,11 +52,6 @@ const CASES: &[(&str, &str, Layout, Pause)] = &[
     ("jump", "FR-22: the clock jumps, and quorum returns before the reset", THREE, PAUSE_AND_JUMP),
     ("drbd", "KP-47: a resumed primary whose disk is frozen does not stay for ever", DRBD, PAUSE),
 ];
-
-/// Gives a cluster the default timeouts, and a tolerance of 5 s for outages and pauses.
-const fn with_default_times(layout: Layout) -> Layout {
-    Layout { has_default_times: true, tolerance_ms: Some(5000), ..layout }
-}
 
 pub(super) fn all() -> Vec<Scenario> {
     let scenario = |&(name, text, layout, pause): &(&str, &'static str, Layout, Pause)| {
