@@ -23,7 +23,11 @@ use cman_io::{signals::while_blocked, waker::Waker};
 use cman_service::steps::{Finding, Operation, StepList, ocf};
 use cman_types::text::one_line;
 use signal_hook::{consts::SIGTERM, iterator::Signals};
-use std::{num::NonZeroUsize, path::PathBuf, thread};
+use std::{
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
+    thread,
+};
 
 /// The command line of a generated unit.
 #[derive(clap::Args, Debug)]
@@ -148,13 +152,8 @@ impl Runner {
     fn probe_mount(&self, mount: &Mount) -> Result<Finding> {
         let finding = self.mounter(mount, &self.store.other_lists()).examine(&mount::table()?)?;
         if finding == Finding::Stopped {
-            let directory = real_directory(mount);
-            generations::check_uuid(
-                self.store.run_dir(),
-                &self.list.service,
-                &directory.to_string_lossy(),
-                &mount.device,
-            )?;
+            let (run_dir, service, directory) = self.generation_key(mount);
+            generations::check_uuid(run_dir, service, &directory, &mount.device)?;
         }
         Ok(finding)
     }
@@ -209,13 +208,15 @@ impl Runner {
         let path = device.path.clone();
         self.store.set_trace(self.index, Some(&Trace { device: Some(device), ..trace }))?;
 
-        let directory = real_directory(mount);
-        generations::check_and_mark(
-            self.store.run_dir(),
-            &self.list.service,
-            &directory.to_string_lossy(),
-            Some(&path),
-        )
+        let (run_dir, service, directory) = self.generation_key(mount);
+        generations::check_and_mark(run_dir, service, &directory, Some(&path))
+    }
+
+    /// The run directory, the service and the directory under which the generation of a mount is
+    /// noted.
+    fn generation_key(&self, mount: &Mount) -> (&Path, &str, String) {
+        let directory = real_directory(mount).to_string_lossy().into_owned();
+        (self.store.run_dir(), &self.list.service, directory)
     }
 
     fn start_drbd(&self, name: &str) -> Result<()> {
@@ -320,12 +321,8 @@ impl Runner {
 
         // The next node then refuses any copy that was taken before this stop.
         if was_free {
-            let directory = real_directory(mount);
-            generations::renew_in_child(
-                self.store.run_dir(),
-                service,
-                &directory.to_string_lossy(),
-            );
+            let (run_dir, service, directory) = self.generation_key(mount);
+            generations::renew_in_child(run_dir, service, &directory);
         }
         Unmounter { service, mount, device, was_free, cancel }.run()
     }

@@ -78,16 +78,17 @@ impl Services<'_> {
         snapshot: &Snapshot,
     ) -> Result<Option<String>, Failure> {
         let has_new_steps = old.is_none_or(|old| old.steps != service.steps);
-        if has_new_steps && service.fencing {
+        if !has_new_steps && old.is_some_and(|old| old.fencing == service.fencing) {
+            return Ok(None);
+        }
+        if service.fencing {
             self.refuse_enabled_elsewhere(old, service, config, snapshot)?;
         }
 
-        let is_unchanged =
-            old.is_some_and(|old| (&old.steps, old.fencing) == (&service.steps, service.fencing));
         // A mount, an agent or DRBD is there to move the data, and cannot be used without fencing.
         let has_only_units = service.steps.iter().all(|step| step.unit().is_some());
         let can_move = config.nodes.iter().filter(|node| service.is_meant_for(node)).count() > 1;
-        if is_unchanged || !has_only_units || !can_move {
+        if !has_only_units || !can_move {
             return Ok(None);
         }
 
@@ -129,24 +130,29 @@ impl Services<'_> {
     ) -> Result<(), Failure> {
         let config = self.configuration()?;
         let service = find(&config, name)?;
-        let snapshot = Snapshot::read(&mut self.common.connect_admin()?)?;
-
-        let mut candidates = present_nodes(service, &config, &snapshot).into_iter();
-        let Some(id) = candidates.find(|id| config.node_name(*id) == node) else {
-            let sentence = format!("{node} is absent or drained, or is not a node of {name}.");
-            return Err(Failure::new(sentence, "Name a node that can run the service."));
+        let check = || {
+            let snapshot = Snapshot::read(&mut self.common.connect_admin()?)?;
+            if snapshot.holder_state(name) == Some(HolderState::Running) {
+                return Err(Failure::new(
+                    format!("Service {name} is running on a disk that has its latest data."),
+                    format!("To move it to another disk, run `cman service stop {name}` first."),
+                ));
+            }
+            let mut candidates = present_nodes(service, &config, &snapshot).into_iter();
+            candidates.find(|id| config.node_name(*id) == node).ok_or_else(|| {
+                let sentence = format!("{node} is absent or drained, or is not a node of {name}.");
+                Failure::new(sentence, "Name a node that can run the service.")
+            })
         };
-        if snapshot.holder_state(name) == Some(HolderState::Running) {
-            return Err(Failure::new(
-                format!("Service {name} is running on a disk that has its latest data."),
-                format!("To move it to another disk, run `cman service stop {name}` first."),
-            ));
-        }
 
+        check()?;
         confirm(&format!(
             "Service {name} will start on the disk that {node} sees, whatever it contains. What \
              the service has written elsewhere is then no longer used."
         ))?;
+        // The right disk may have come back while the operator was reading the question.
+        let id = check()?;
+
         let question = Question::AcceptDisk { service: name.to_owned(), node: id.get() };
         let answers = inquiry::ask(self.common, &[id], &question)?;
         if let Some(problem) =

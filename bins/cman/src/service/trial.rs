@@ -35,9 +35,9 @@ pub(super) fn present_nodes(
 }
 
 impl Services<'_> {
-    /// Fails if replacing the configuration file would break a service that is running. Other
-    /// services are not tried, because a file may well describe them before their programs are
-    /// installed.
+    /// Fails if replacing the configuration file would risk data, or break a service that is
+    /// running. Other services are not tried, because a file may well describe them before their
+    /// programs are installed.
     pub(crate) fn try_configuration(&self, present: &[u8], next: &[u8]) -> Result<(), Failure> {
         let [Ok(present), Ok(next)] = [present, next].map(|file| cman_config::parse("", file))
         else {
@@ -46,12 +46,12 @@ impl Services<'_> {
 
         for new in &next.config.services {
             let old = find(&present.config, &new.name).ok();
-            if old == Some(new) || (old.is_none() && new.fencing) {
+            if old == Some(new) {
                 continue;
             }
             let Some(mut daemon) = self.daemon()? else { break };
             let snapshot = Snapshot::read(&mut daemon)?;
-            if snapshot.is_quorate && !new.fencing {
+            if snapshot.is_quorate {
                 self.check_data(old, new, &next.config, &snapshot)?;
             }
             if let Some(old) = old

@@ -29,6 +29,10 @@ fn a_block_ends_only_by_a_command_that_says_so() -> Result<()> {
     machines.run(3, "systemctl enable app")?;
     let without_n3 = "cman service add db --unit app --nodes n1,n2";
     expect_refusal(&machines, 1, without_n3, &["is enabled on n3"])?;
+    let service = r#"<service name="db" unit="app.service" nodes="n1,n2" fencing="on"/>"#;
+    let add = format!("sed 's|</cluster>|<services>{service}</services>&|'");
+    machines.run(1, &format!("cman config show | {add} >new.conf"))?;
+    expect_refusal(&machines, 1, "cman --yes config apply new.conf", &["is enabled on n3"])?;
 
     machines.run(3, "systemctl stop cman")?;
     expect_refusal(&machines, 1, ADD, &["cannot block app", "n3", "--include-absent"])?;
