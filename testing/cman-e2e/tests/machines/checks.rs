@@ -131,6 +131,7 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     let machines = &installed(1)?;
     // The program has not been started yet.
     expect(machines, "", "mariadb", NODE_FAULT)?;
+    expect(machines, "", "mariadb --host 127.0.0.1", NODE_FAULT)?;
     machines.run(1, START_MARIADB)?;
     expect_disk_is_checked(machines, "mariadb", "/var/lib/mysql")?;
     expect_instance_is_checked(machines, "mariadb", "mariadb")?;
@@ -237,7 +238,12 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     expect(machines, "", "haproxy", PASSES)?;
 
     machines.run(1, "systemctl kill --signal STOP haproxy")?;
-    expect_hang(machines, "haproxy")
+    expect_hang(machines, "haproxy")?;
+
+    // A second HAProxy takes the socket over, and ends. The first one is still serving.
+    machines.run(1, "systemctl kill --signal CONT haproxy")?;
+    machines.run(1, "timeout 1 haproxy -db -f /etc/haproxy/haproxy.cfg || true")?;
+    expect(machines, "", "haproxy", BUSY)
 }
 
 #[test]
@@ -281,6 +287,13 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "", "redis", NODE_FAULT)
 }
 
+/// Imitates a session in which PL/Python has started a thread, which now waits for work.
+const START_IDLE_THREAD: &str = r"cp /usr/bin/perl /usr/local/bin/postgres
+    echo 'my $work :shared; async { lock $work; cond_wait $work }; sleep' >/run/idle.pl
+    systemd-run --unit client-thread /usr/local/bin/postgres -Mthreads -Mthreads::shared \
+        /run/idle.pl
+    sleep 1; systemctl is-active client-thread";
+
 const START_POSTGRESQL: &str = "
     pg_conftool 17 main set lc_messages de_DE.UTF-8
     pg_conftool 17 main set max_connections 8
@@ -318,6 +331,8 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
     start_clients(machines, 5, "bash -c 'exec psql -U app < <(sleep 600)'")?;
     machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", TIMEOUT)?;
     expect(machines, "", "postgresql", BUSY)?;
+    machines.run(1, START_IDLE_THREAD)?;
+    expect(machines, "timeout 5", "postgresql", BUSY)?;
     let session = "$(pgrep --newest --full '^postgres.* app app')";
     expect_hang_with_stuck_thread(machines, "postgresql", session)?;
     machines.run(1, "systemctl stop 'client*'")?;

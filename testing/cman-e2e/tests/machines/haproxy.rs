@@ -21,6 +21,10 @@ printf 'bind *\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >>redis.conf
 test $(hostname) = n2 || echo replicaof 10.77.0.2 6379 >>redis.conf
 systemctl start redis-server";
 
+/// Takes all connections for a few runs of the `--ready` command.
+const FILL_REDIS: &str = r"redis-cli config set maxclients 20
+bash -c 'for client in $(seq 25); do exec {fd}</dev/tcp/127.0.0.1/6379; done; sleep 8'";
+
 /// Waits until this node has the address of `cache`, and a client can write through it.
 fn wait_for_primary(machines: &Machines, node: usize) -> Result<()> {
     machines.repeat(node, "ip address | grep 10.77.0.61/", TIMEOUT)?;
@@ -43,6 +47,11 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     let machines = &reader.machines;
     wait_for_primary(machines, 2)?;
     machines.repeat(1, "cman check", TIMEOUT)?;
+
+    // A rush of clients locks the commands out, and must not take the address away.
+    machines.run(2, FILL_REDIS)?;
+    machines.run(2, "! journalctl -t cman-services | grep 'cache: stops'")?;
+    wait_for_primary(machines, 2)?;
 
     // The address follows a planned failover of Redis.
     for (old, new) in [(2, 3), (3, 2)] {
