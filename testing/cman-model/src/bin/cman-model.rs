@@ -171,7 +171,9 @@ fn explore_votes(arguments: &Arguments) -> Totals {
 
 fn explore_safety(arguments: &Arguments) -> Totals {
     let mut totals = Totals::default();
-    for model in [Safety::PAIR, Safety::THREE_NODES] {
+    for model in
+        [Safety::PAIR, Safety::THREE_NODES, Safety::PAIR_WITH_LOCKS, Safety::THREE_WITH_LOCKS]
+    {
         if model.to_string().contains(&arguments.start) {
             let report = explore(model, None);
             println!("{model}: {report}");

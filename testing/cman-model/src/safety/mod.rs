@@ -36,15 +36,30 @@ const ONE_WRITER: &str = "there are never two writers";
 pub struct Safety {
     /// The number of nodes: two with a witness, or three without one.
     pub size: usize,
+    /// Which optional steps it takes.
+    pub focus: Focus,
     /// A rule that the nodes ignore. The tests use this to show that each rule is needed.
     pub removed: Option<Rule>,
 }
 
+/// All steps together would have too many states, so the model runs once with each of two sets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Focus {
+    /// Changes of the tolerance, and heartbeats that arrive late.
+    Times,
+    /// Grants that arrive late, the sole vote, a fence agent, late starts and direct handovers.
+    Locks,
+}
+
 impl Safety {
     /// Two nodes and a witness.
-    pub const PAIR: Self = Self { size: 2, removed: None };
+    pub const PAIR: Self = Self { size: 2, focus: Focus::Times, removed: None };
     /// Three nodes.
-    pub const THREE_NODES: Self = Self { size: 3, removed: None };
+    pub const THREE_NODES: Self = Self { size: 3, ..Self::PAIR };
+    /// The pair with the other steps.
+    pub const PAIR_WITH_LOCKS: Self = Self { focus: Focus::Locks, ..Self::PAIR };
+    /// Three nodes with the other steps.
+    pub const THREE_WITH_LOCKS: Self = Self { focus: Focus::Locks, ..Self::THREE_NODES };
 
     fn obeys(&self, rule: Rule) -> bool {
         self.removed != Some(rule)
@@ -56,6 +71,34 @@ impl Safety {
 
     fn has_witness(&self) -> bool {
         self.size == 2
+    }
+
+    /// A pair would also need the witness's proof that a stored fencing is current (FR-19).
+    fn has_agent(&self) -> bool {
+        self.focus == Focus::Locks && !self.has_witness()
+    }
+
+    /// Adds the steps of a node that only this focus has.
+    fn add_focused_steps(&self, node: usize, steps: &mut Vec<Step>) {
+        let others = 0..self.size;
+        match self.focus {
+            Focus::Times => {
+                steps.push(Step::ReadLate(node));
+                steps.extend(others.map(|member| Step::RenewLate { hub: node, member }));
+            }
+            Focus::Locks => {
+                steps.extend([Step::ReadGrant(node), Step::StartWriting(node)]);
+                steps.push(if self.has_agent() {
+                    Step::RunAgent(node)
+                } else {
+                    Step::RenewSoleVote(node)
+                });
+                for other in others {
+                    steps.push(Step::GrantLate { hub: node, member: other });
+                    steps.push(Step::HandOver { from: node, to: other });
+                }
+            }
+        }
     }
 }
 
@@ -70,13 +113,13 @@ impl Model for Safety {
     fn actions(&self, _: &Cluster, steps: &mut Vec<Step>) {
         steps.push(Step::Tick);
         for node in 0..self.size {
-            steps.extend([Step::TickWithout(node), Step::Reboot(node), Step::ReadLate(node)]);
+            steps.extend([Step::TickWithout(node), Step::Reboot(node)]);
+            self.add_focused_steps(node, steps);
             steps.extend([Step::TakeLock(node), Step::StopWriting(node)]);
             if self.has_witness() {
                 steps.extend([Step::ProposeAlone(node), Step::ReadLog(node), Step::WriteLog(node)]);
             }
             for member in 0..self.size {
-                steps.push(Step::RenewLate { hub: node, member });
                 // The hub is the node that hands out the lease. If the member gets its lease
                 // without a delay, it makes no difference which of the two is the hub.
                 if node <= member {
@@ -85,7 +128,9 @@ impl Model for Safety {
             }
         }
         for members in self.all_nodes().subsets() {
-            steps.push(Step::Install(members, Tolerance::High));
+            if self.focus == Focus::Times {
+                steps.push(Step::Install(members, Tolerance::High));
+            }
             steps.push(Step::Install(members, Tolerance::Low));
         }
     }
@@ -115,7 +160,7 @@ impl Model for Safety {
 
 impl fmt::Display for Safety {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "safety of {} nodes", self.size)
+        write!(f, "safety of {} nodes ({:?})", self.size, self.focus)
     }
 }
 

@@ -13,6 +13,8 @@ pub enum Rule {
     ClocksRun,
     /// Step 1: a lease counts from when it was sent, however late the node reads it.
     LeaseCountsFromSending,
+    /// Step 1: a hub's lease counts from its heartbeat, however late the grant arrives.
+    HubLeaseCountsFromSending,
     /// Steps 1, 4 and 7: each wait is longer than what it waits for, in case the clocks drift.
     MarginForDrift,
     /// Step 2: a lease needs more than half of the votes.
@@ -27,6 +29,8 @@ pub enum Rule {
     LeaseWithinHold,
     /// Step 4: a new vote waits for the holds of all earlier records (W-07).
     WaitForEarlierHolds,
+    /// Step 4: a node checks the log again before it writes a record that names another (W-11).
+    SoleVoteEndsFirst,
     /// Step 5: a node that has booted assumes that it has just promised a lease to all.
     WaitAfterBoot,
     /// Step 6: a promise keeps its length when the tolerance is lowered.
@@ -37,6 +41,10 @@ pub enum Rule {
     Watchdog,
     /// Step 7: the wait for a guard counts only uninterrupted quorum (FR-09, FR-14).
     GuardWaitNeedsQuorum,
+    /// Step 7: a fencing counts only until the node returns (FR-04).
+    FencingEndsWithReturn,
+    /// Step 7: of two reports about a node, the one about its later loss counts (FR-05).
+    LaterReportWins,
     /// Step 8: the lock is not granted before the absent nodes are fenced (LK-05).
     WaitForFencing,
     /// Step 8: the lock is granted only on a node with quorum (LK-03).
@@ -45,4 +53,8 @@ pub enum Rule {
     OneHolderInTable,
     /// Step 8: a member that has lost the lock stays in the table until it has stopped (LK-07).
     HeldUntilStopped,
+    /// Step 8: a keeper that starts late does so only in the tenure of its grant (LK-03).
+    GrantEndsWithTenure,
+    /// Step 8: only a holder that has never lost the lock hands it over directly (LK-06).
+    HandoverNeedsTenure,
 }

@@ -10,6 +10,8 @@ use core::fmt;
 
 /// The most nodes that a cluster has here.
 pub(super) const NODES_MAX: usize = 3;
+/// The only node that has a fence agent, which keeps the states few.
+pub(super) const VICTIM: usize = 0;
 
 /// One state of the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -19,6 +21,8 @@ pub struct Cluster {
     pub(super) record: Record,
     /// The time until a clock may miss a tick again.
     pub(super) next_drift: u8,
+    /// The node that has seen a later return of [`VICTIM`] than the third node has, if either has.
+    pub(super) better_informed: Option<u8>,
 }
 
 /// One machine. The default has just been switched on, and knows nothing.
@@ -32,6 +36,8 @@ pub(super) struct Node {
     pub(super) lease: u8,
     /// The lease in a heartbeat that the daemon has not read yet.
     pub(super) unread_lease: u8,
+    /// The lease in a grant that this node, as a hub, has not read yet.
+    pub(super) unread_grant: u8,
     /// For each other node, how long this one will not install a view without it.
     pub(super) promises: [u8; NODES_MAX],
 
@@ -39,11 +45,19 @@ pub(super) struct Node {
     pub(super) is_proposing: bool,
     /// The time until a new vote of the witness counts. `None` until it has read the last record.
     pub(super) witness_wait: Option<u8>,
+    /// Whether it renews its lease without reading the log, whose last record names only itself.
+    pub(super) has_sole_vote: bool,
 
     /// The time until the absent nodes count as fenced by their guards.
     pub(super) guard_wait: u8,
-    /// Whether its copy of the lock table has a holder.
-    pub(super) sees_holder: bool,
+    /// Whether it has stored that a fence agent has switched [`VICTIM`] off.
+    pub(super) has_fencing_report: bool,
+    /// The holders in its copy of the lock table.
+    pub(super) holders: Nodes,
+    /// Whether it has the lock, and has not started to write yet.
+    pub(super) has_grant: bool,
+    /// Whether it has been without quorum since it got the lock.
+    pub(super) has_lost_lock: bool,
     pub(super) is_writing: bool,
     /// The time until the watchdog resets the machine. It runs only while the node is writing.
     pub(super) watchdog: u8,
@@ -67,6 +81,12 @@ pub enum Tolerance {
     Low,
     /// Leases are long.
     High,
+}
+
+impl Node {
+    pub(super) const fn holds_lock(&self) -> bool {
+        self.has_grant || self.is_writing
+    }
 }
 
 impl Cluster {
@@ -111,6 +131,10 @@ impl Nodes {
 
     pub(super) const fn has(self, node: usize) -> bool {
         self.0 & (1 << node) != 0
+    }
+
+    pub(super) const fn with(self, node: usize) -> Self {
+        Self(self.0 | 1 << node)
     }
 
     pub(super) const fn without(self, others: Self) -> Self {

@@ -12,8 +12,8 @@
 //! so that no rule can hide the absence of another one.
 
 use super::{
-    Rule, Safety,
-    state::{Cluster, NODES_MAX, Node, Nodes, Record, Tolerance},
+    Focus, Rule, Safety,
+    state::{Cluster, NODES_MAX, Node, Nodes, Record, Tolerance, VICTIM},
 };
 
 /// The ticks for which all clocks agree after one of them has missed a tick. No lease or hold is
@@ -47,6 +47,15 @@ pub enum Step {
     },
     /// The member reads that heartbeat.
     ReadLate(usize),
+    /// A member grants, but the hub does not read that yet.
+    GrantLate {
+        /// The node whose daemon is paused, or whose network is slow.
+        hub: usize,
+        /// The node that grants.
+        member: usize,
+    },
+    /// The hub reads that grant.
+    ReadGrant(usize),
     /// These nodes install a view, with this tolerance.
     Install(Nodes, Tolerance),
     /// One node of a pair proposes a view without its partner, and creates a record for it.
@@ -55,16 +64,29 @@ pub enum Step {
     WriteLog(usize),
     /// A node reads the last record, which may renew its vote and its lease.
     ReadLog(usize),
+    /// The only node that the last record names renews its lease without reading the log.
+    RenewSoleVote(usize),
+    /// This node switches the first one off with a fence agent, and tells the members of its view.
+    RunAgent(usize),
     /// A machine crashes, and boots.
     Reboot(usize),
     /// One tick passes.
     Tick,
     /// One tick passes, but the clock and the watchdog of this machine miss it.
     TickWithout(usize),
-    /// A node takes the lock, and starts to write.
+    /// A node takes the lock. With [`Focus::Times`], it starts to write at once.
     TakeLock(usize),
+    /// The keeper of a node starts to write, any time after it has got the lock.
+    StartWriting(usize),
     /// A node stops writing, and releases the lock.
     StopWriting(usize),
+    /// The same, but another member gets the lock without waiting for absent nodes.
+    HandOver {
+        /// The holder.
+        from: usize,
+        /// Its heir.
+        to: usize,
+    },
 }
 
 impl Safety {
@@ -74,7 +96,7 @@ impl Safety {
         let mut nodes = [Node::default(); NODES_MAX];
         nodes[..self.size].fill(Node { view, ..self.blank_node() });
         let record = Record { members: view, hold: VOTE + BASE_LEASE, earlier: VOTE + BASE_LEASE };
-        Cluster { nodes, record, next_drift: 0 }
+        Cluster { nodes, record, next_drift: 0, better_informed: None }
     }
 
     /// Carries out one step.
@@ -93,6 +115,16 @@ impl Safety {
                 let node = &mut cluster.nodes[node];
                 extend(&mut node.lease, core::mem::take(&mut node.unread_lease));
             }
+            Step::GrantLate { hub, member } => {
+                require(hub != member && cluster.nodes.iter().all(|node| node.unread_grant == 0))?;
+                let lease_before = cluster.nodes[hub].lease;
+                cluster.nodes[hub].unread_grant = self.renew(cluster, hub, member)?;
+                cluster.nodes[hub].lease = lease_before;
+            }
+            Step::ReadGrant(node) => {
+                let node = &mut cluster.nodes[node];
+                extend(&mut node.lease, core::mem::take(&mut node.unread_grant));
+            }
             Step::Install(members, tolerance) => self.install(cluster, members, tolerance)?,
             Step::ProposeAlone(node) => {
                 require(cluster.nodes[node].view == self.all_nodes())?;
@@ -101,6 +133,21 @@ impl Safety {
             }
             Step::WriteLog(node) => self.write_log(cluster, node)?,
             Step::ReadLog(node) => self.read_log(cluster, node)?,
+            Step::RenewSoleVote(node) => {
+                let node = &mut cluster.nodes[node];
+                // A view without the partner gets even this vote only after the usual wait.
+                let counts = node.view == self.all_nodes() || node.witness_wait == Some(0);
+                require(node.has_sole_vote && counts)?;
+                extend(&mut node.lease, VOTE + lease_for(node.tolerance));
+            }
+            Step::RunAgent(node) => {
+                require(node != VICTIM && !cluster.nodes[node].view.has(VICTIM))?;
+                require(cluster.nodes[node].view.has(node))?;
+                self.reboot(cluster, VICTIM);
+                for member in cluster.in_view_of(node) {
+                    member.has_fencing_report = true;
+                }
+            }
             Step::Reboot(node) => self.reboot(cluster, node),
             Step::Tick => {
                 count_down(&mut cluster.next_drift);
@@ -114,7 +161,17 @@ impl Safety {
                 self.tick(cluster, self.all_nodes().without(Nodes::only(node)));
             }
             Step::TakeLock(node) => self.take_lock(cluster, node)?,
+            Step::StartWriting(node) => self.start_writing(&mut cluster.nodes[node])?,
             Step::StopWriting(node) => stop_writing(cluster, node)?,
+            Step::HandOver { from, to } => self.hand_over(cluster, from, to)?,
+        }
+
+        // Any interruption of quorum ends the locks of a node for good (LK-03). That matters only
+        // if a start can be late.
+        if self.focus == Focus::Locks {
+            for node in &mut cluster.nodes {
+                node.has_lost_lock = node.holds_lock() && (node.has_lost_lock || node.lease == 0);
+            }
         }
         Some(())
     }
@@ -150,9 +207,14 @@ impl Safety {
         }
 
         // The new lock table consists of what the members report about themselves (step 8).
-        let has_holder = members.iter().map(|member| cluster.nodes[member]).any(|member| {
-            member.is_writing && (member.lease > 0 || self.obeys(Rule::HeldUntilStopped))
-        });
+        let is_holder = |member: &usize| {
+            let member = &cluster.nodes[*member];
+            member.holds_lock() && (member.lease > 0 || self.obeys(Rule::HeldUntilStopped))
+        };
+        let holders = members.iter().filter(is_holder).fold(Nodes::default(), Nodes::with);
+        if self.has_agent() {
+            self.merge_fencing_reports(cluster, members);
+        }
 
         for member in members.iter() {
             // A lease runs on only in a view that can have quorum.
@@ -169,12 +231,43 @@ impl Safety {
             }
 
             node.view = members;
-            node.sees_holder = has_holder;
+            node.holders = holders;
             node.is_proposing = false;
             node.unread_lease = 0;
+            node.unread_grant = 0;
             self.set_tolerance(node, tolerance);
         }
         Some(())
+    }
+
+    /// Step 7: a fencing counts for one loss only, and the later loss wins when nodes meet.
+    fn merge_fencing_reports(&self, cluster: &mut Cluster, members: Nodes) {
+        let others = members.without(Nodes::only(VICTIM));
+        let is_fenced = if members.has(VICTIM) {
+            // A new period begins, of which only these members know.
+            match others.count() {
+                0 => {}
+                1 => cluster.better_informed = others.iter().next().and_then(|n| n.try_into().ok()),
+                _ => cluster.better_informed = None,
+            }
+            if !self.obeys(Rule::FencingEndsWithReturn) {
+                return;
+            }
+            false
+        } else if others.count() > 1 {
+            match cluster.better_informed.take() {
+                Some(node) if self.obeys(Rule::LaterReportWins) => {
+                    cluster.nodes[usize::from(node)].has_fencing_report
+                }
+                _ => others.iter().any(|node| cluster.nodes[node].has_fencing_report),
+            }
+        } else {
+            return;
+        };
+
+        for node in others.iter() {
+            cluster.nodes[node].has_fencing_report = is_fenced;
+        }
     }
 
     /// Step 4: the witness moves its vote only after the loser's leases have ended.
@@ -188,6 +281,9 @@ impl Safety {
         // A new vote has to wait for the last record's hold, and for what remains of earlier ones.
         let earlier = self.with_margin(last.hold).max(wait_left);
         cluster.record = Record { members, hold, earlier };
+        if self.obeys(Rule::SoleVoteEndsFirst) {
+            cluster.nodes[writer].has_sole_vote = false;
+        }
         for node in &mut cluster.nodes {
             node.witness_wait = None;
         }
@@ -221,6 +317,7 @@ impl Safety {
             let unlimited = VOTE + lease_for(node.tolerance);
             let lease = if self.obeys(Rule::LeaseWithinHold) { record.hold } else { unlimited };
             extend(&mut node.lease, lease);
+            node.has_sole_vote |= self.focus == Focus::Locks && record.members.count() == 1;
         }
         Some(())
     }
@@ -241,14 +338,14 @@ impl Safety {
 
     /// Step 5: a node that has forgotten its promises assumes the worst.
     fn reboot(&self, cluster: &mut Cluster, node: usize) {
-        let Node { tolerance, promises, .. } = cluster.nodes[node];
+        let Node { tolerance, promises, has_fencing_report, .. } = cluster.nodes[node];
 
         // The disk keeps the long length until all promises fit into the short one (step 6).
         let has_long_promise = promises.iter().any(|&left| left > self.with_margin(BASE_LEASE));
         let is_long_stored = has_long_promise && self.obeys(Rule::StoredPromiseLength);
         let stored_lease = if is_long_stored { LONG_LEASE } else { lease_for(tolerance) };
 
-        let mut booted = Node { tolerance, ..self.blank_node() };
+        let mut booted = Node { tolerance, has_fencing_report, ..self.blank_node() };
         if self.obeys(Rule::WaitAfterBoot) {
             for other in self.all_nodes().without(Nodes::only(node)).iter() {
                 booted.promises[other] = self.with_margin(stored_lease);
@@ -288,6 +385,9 @@ impl Safety {
             if self.obeys(Rule::LeaseCountsFromSending) {
                 count_down(&mut node.unread_lease);
             }
+            if self.obeys(Rule::HubLeaseCountsFromSending) {
+                count_down(&mut node.unread_grant);
+            }
             for timer in node.promises.iter_mut().chain(&mut node.witness_wait) {
                 count_down(timer);
             }
@@ -305,29 +405,63 @@ impl Safety {
     /// Step 8: the lock waits for members and for absent nodes.
     fn take_lock(&self, cluster: &mut Cluster, taker: usize) -> Option<()> {
         let node = &mut cluster.nodes[taker];
-        let are_absent_fenced = node.view == self.all_nodes() || node.guard_wait == 0;
+        let view_and_fenced =
+            if node.has_fencing_report { node.view.with(VICTIM) } else { node.view };
+        let are_absent_fenced = view_and_fenced == self.all_nodes() || node.guard_wait == 0;
         require(node.lease > 0 || !self.obeys(Rule::LockNeedsQuorum))?;
-        require(!node.sees_holder || !self.obeys(Rule::OneHolderInTable))?;
+        require(node.holders.count() == 0 || !self.obeys(Rule::OneHolderInTable))?;
         require(are_absent_fenced || !self.obeys(Rule::WaitForFencing))?;
 
+        grant(cluster, taker)?;
+        match self.focus {
+            Focus::Times => self.start_writing(&mut cluster.nodes[taker]),
+            Focus::Locks => Some(()),
+        }
+    }
+
+    /// Step 8: a keeper checks its lock for the last time, and starts.
+    fn start_writing(&self, node: &mut Node) -> Option<()> {
+        require(node.has_grant && (node.lease > 0 || !self.obeys(Rule::LockNeedsQuorum)))?;
+        require(!node.has_lost_lock || !self.obeys(Rule::GrantEndsWithTenure))?;
+
+        node.has_grant = false;
         node.is_writing = true;
         node.watchdog = RESET;
-        for member in cluster.in_view_of(taker) {
-            member.sees_holder = true;
-        }
         Some(())
     }
+
+    /// Step 8: an heir need not wait for absent nodes, because its predecessor has.
+    fn hand_over(&self, cluster: &mut Cluster, from: usize, to: usize) -> Option<()> {
+        let holder = cluster.nodes[from];
+        let heir = cluster.nodes[to];
+        require(from != to && heir.view == holder.view && holder.view.has(to) && heir.lease > 0)?;
+        require(heir.holders == Nodes::only(from))?;
+        require(!holder.has_lost_lock || !self.obeys(Rule::HandoverNeedsTenure))?;
+
+        stop_writing(cluster, from)?;
+        grant(cluster, to)
+    }
+}
+
+fn grant(cluster: &mut Cluster, taker: usize) -> Option<()> {
+    require(!cluster.nodes[taker].holds_lock())?;
+    cluster.nodes[taker].has_grant = true;
+    for member in cluster.in_view_of(taker) {
+        member.holders = member.holders.with(taker);
+    }
+    Some(())
 }
 
 /// A writer may stop at any time, but never has to: its unmount may hang for ever.
 fn stop_writing(cluster: &mut Cluster, writer: usize) -> Option<()> {
     let node = &mut cluster.nodes[writer];
-    require(node.is_writing)?;
+    require(node.holds_lock())?;
 
+    node.has_grant = false;
     node.is_writing = false;
     node.watchdog = 0;
     for member in cluster.in_view_of(writer) {
-        member.sees_holder = false;
+        member.holders = member.holders.without(Nodes::only(writer));
     }
     Some(())
 }

@@ -30,6 +30,12 @@ fn three_nodes_never_have_two_writers() {
     assert_safe(Safety::THREE_NODES);
 }
 
+#[test]
+fn late_grants_handovers_sole_votes_and_agents_give_no_second_writer() {
+    assert_safe(Safety::PAIR_WITH_LOCKS);
+    assert_safe(Safety::THREE_WITH_LOCKS);
+}
+
 /// A model with fewer steps to choose from, so that a search reaches two writers sooner. Each of
 /// its runs is also a run of the whole model.
 struct Narrowed(Safety);
@@ -50,7 +56,7 @@ impl Model for Narrowed {
         steps.retain(|step| match *step {
             Step::RenewLate { .. } => lacks_any_of(&[Rule::LeaseCountsFromSending]),
             Step::Reboot(_) => lacks_any_of(&[Rule::WaitAfterBoot, Rule::StoredPromiseLength]),
-            Step::Install(_, Tolerance::Low) => {
+            Step::Install(_, Tolerance::Low) if self.0.focus == Focus::Times => {
                 lacks_any_of(&[Rule::PromisesKeepTheirLength, Rule::StoredPromiseLength])
             }
             // The worst case is an old holder that has a slow clock, and never stops writing.
@@ -120,6 +126,20 @@ fn each_rule_of_fencing_and_of_the_lock_is_needed() {
         Rule::HeldUntilStopped,
     ] {
         assert_two_writers_without(rule, Safety::THREE_NODES);
+    }
+}
+
+#[test]
+fn each_rule_of_late_grants_handovers_sole_votes_and_agents_is_needed() {
+    assert_two_writers_without(Rule::SoleVoteEndsFirst, Safety::PAIR_WITH_LOCKS);
+    for rule in [
+        Rule::HubLeaseCountsFromSending,
+        Rule::FencingEndsWithReturn,
+        Rule::LaterReportWins,
+        Rule::GrantEndsWithTenure,
+        Rule::HandoverNeedsTenure,
+    ] {
+        assert_two_writers_without(rule, Safety::THREE_WITH_LOCKS);
     }
 }
 
