@@ -8,18 +8,17 @@
 use cman_client::{
     Connection, Socket, environment,
     ipc::{
-        fencing::{FencingStatus, NodeFencing, Standing},
+        fencing::{GuardWait, NodeFencing, Standing},
         status::Flag,
     },
 };
 use cman_io::clock;
-use cman_quorum::ResetWait;
 use cman_tool_support::{
     Failure, arguments,
     fence_agent::{Action, IS_OFF, Metadata, ONLY_ABSENT_ENV, Options},
     message, print,
 };
-use cman_types::{Epoch, Instant, NodeId};
+use cman_types::{Instant, NodeId};
 use std::{ffi::OsString, process::ExitCode, thread::sleep, time::Duration};
 
 /// The name under which this program acts as the agent.
@@ -67,7 +66,7 @@ fn act(options: &Options) -> Result<ExitCode, Failure> {
         Action::On => {}
         Action::Status => {
             // Only a fenced node counts as off. One that is merely absent may still be running.
-            let (_, state) = Victim::find(daemon()?, options)?.observe()?;
+            let state = Victim::find(daemon()?, options)?.observe()?;
             if state.standing == Standing::Fenced {
                 return Ok(IS_OFF.into());
             }
@@ -107,23 +106,22 @@ impl Victim {
         Failure::of(format!("{} {what}", self.name))
     }
 
-    /// Waits until the members have synchronized their state of fencing. Returns that state, and
-    /// the entry of the victim in it.
-    fn observe(&mut self) -> Result<(FencingStatus, NodeFencing), Failure> {
+    /// Waits until the members have synchronized their state of fencing. Returns that of the
+    /// victim.
+    fn observe(&mut self) -> Result<NodeFencing, Failure> {
         while clock::now() < self.gives_up_at {
             let status = self.daemon.fencing_status()?;
             if status.is_synced {
-                let state = *status.of(self.id).ok_or_else(|| self.failure("was removed"))?;
-                return Ok((status, state));
+                return status.of(self.id).copied().ok_or_else(|| self.failure("was removed"));
             }
             sleep(INTERVAL);
         }
         Err(self.failure("may still run: this node did not have quorum without it for long enough"))
     }
 
-    /// The time that the victim's guard has promised. Fails if there is no such promise.
-    fn promised_time(&self, state: &NodeFencing) -> Result<Duration, Failure> {
-        state.guard_ms.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
+    /// Fails unless the victim's guard has promised a time.
+    fn expect_promise(&self, state: &NodeFencing) -> Result<(), Failure> {
+        state.guard_ms.map(drop).ok_or_else(|| {
             self.failure(
                 "had no cman-guard whose watchdog counts as fencing, as far as this node knows",
             )
@@ -143,22 +141,20 @@ impl Victim {
             return Ok(());
         }
 
-        let promised = self.promised_time(&lost)?;
-        let mut wait = ResetWait::default();
+        self.expect_promise(&lost)?;
         // Only the program with the *claim*, the exclusive right to fence the victim, records a
         // fencing. If `fence_node` has run this agent, it has the claim already, so this attempt
         // fails, and `fence_node` records the result itself.
         let mut has_claim = self.claim();
         loop {
-            let (status, current) = self.observe()?;
+            let current = self.observe()?;
             // The membership period changes if the victim has joined again, however briefly.
             if current.period != lost.period {
                 return Err(self.failure("has returned"));
             }
             // The promise must still stand.
-            self.promised_time(&current)?;
-            wait.observe(clock::now(), Epoch(status.epoch), status.quorate);
-            if wait.remaining(promised).is_zero() {
+            self.expect_promise(&current)?;
+            if GuardWait::left(&self.daemon.guard_waits()?, &current) == Some(Duration::ZERO) {
                 break;
             }
             // A claim expires unless it is renewed.
@@ -184,19 +180,19 @@ impl Victim {
     /// If the victim is still a member, this expels it, so that it loses quorum and its guard acts.
     /// Returns the state of the victim once it is out.
     fn remove(&mut self) -> Result<NodeFencing, Failure> {
-        let (_, mut state) = self.observe()?;
+        let mut state = self.observe()?;
         if state.standing == Standing::Member {
             // The caller sets this variable if it has decided to fence the victim for being absent.
             if std::env::var_os(ONLY_ABSENT_ENV).is_some() {
                 return Err(self.failure("has returned"));
             }
             // Without a promise the fencing would fail anyway, so the victim is not expelled.
-            self.promised_time(&state)?;
+            self.expect_promise(&state)?;
             self.daemon.kill(self.id)?;
         }
         while state.standing == Standing::Member {
             sleep(INTERVAL);
-            (_, state) = self.observe()?;
+            state = self.observe()?;
         }
         Ok(state)
     }

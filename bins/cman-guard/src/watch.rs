@@ -336,8 +336,7 @@ impl<'a> Watch<'a> {
         self.stopper.kill();
     }
 
-    /// Returns only if the watchdog does not work. The process must not exit before that, because
-    /// closing the device would renew the watchdog.
+    /// Returns only if the watchdog does not work.
     fn wait_for_reset(&mut self) {
         self.process.tell_reporter(|shared| shared.resets = true);
         let left =

@@ -12,7 +12,8 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     io,
-    path::{Path, PathBuf},
+    path::Path,
+    sync::mpsc::{Sender, channel},
     thread,
 };
 
@@ -26,8 +27,9 @@ pub(crate) const FAILED_STARTS: &str = "failed-starts";
 /// The services that have one kind of mark.
 #[derive(Debug)]
 pub(crate) struct StoredMarks {
-    directory: PathBuf,
     services: BTreeSet<String>,
+    /// One thread writes all changes, so that they reach the disk in their order.
+    changes: Sender<(String, bool)>,
 }
 
 impl StoredMarks {
@@ -37,7 +39,20 @@ impl StoredMarks {
         let directory = reset_test::state_dir().join(kind);
         let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
         let services = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-        Self { directory, services }
+
+        let (changes, pending) = channel::<(String, bool)>();
+        let write = move || {
+            for (name, is_marked) in pending {
+                let file = directory.join(&name);
+                if let Err(error) = if is_marked { create(&file) } else { remove_file(&file) } {
+                    log(&format!("{name}: cannot store what has gone wrong with it: {error}"));
+                }
+            }
+        };
+        if let Err(error) = thread::Builder::new().spawn(write) {
+            log(&format!("cannot store what goes wrong with the services: {error}"));
+        }
+        Self { services, changes }
     }
 
     pub(crate) fn contains(&self, service: &str) -> bool {
@@ -51,22 +66,8 @@ impl StoredMarks {
         } else {
             self.services.remove(service)
         };
-        if !has_changed {
-            return;
-        }
-
-        let directory = self.directory.clone();
-        let name = service.to_owned();
-        let log_failure = |name: &str, error| {
-            log(&format!("{name}: cannot store what has gone wrong with it: {error}"));
-        };
-        let job = move || {
-            let file = directory.join(&name);
-            let result = if is_marked { create(&file) } else { remove_file(&file) };
-            result.unwrap_or_else(|error| log_failure(&name, error));
-        };
-        if let Err(error) = thread::Builder::new().spawn(job) {
-            log_failure(service, error);
+        if has_changed {
+            let _logged_at_start = self.changes.send((service.to_owned(), is_marked));
         }
     }
 }

@@ -446,6 +446,14 @@ impl Cluster {
         alarms.filter(|alarm| codes.contains(&alarm.code)).filter_map(|alarm| alarm.node).collect()
     }
 
+    /// The longest time that the guard of any node has promised for its reset.
+    #[must_use]
+    pub(crate) fn longest_guard_promise(&self) -> Duration {
+        let status = self.connect_to_read().and_then(|mut daemon| daemon.fencing_status());
+        let nodes = status.into_iter().flat_map(|status| status.nodes);
+        Duration::from_millis(nodes.filter_map(|node| node.guard_ms).max().unwrap_or(0).into())
+    }
+
     /// The facts from which the effect of losing a node is computed. Returns `None` if no daemon
     /// runs here, or if it has no members yet.
     #[must_use]

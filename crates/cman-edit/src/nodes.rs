@@ -266,8 +266,8 @@ pub(crate) fn remove(draft: &mut Draft<'_>, node: Node<'_, '_>) {
     }
 }
 
-/// An operator has edited `old` into `new` by hand. If that has removed the node with the highest
-/// id, this returns `new` with that id remembered. Otherwise it returns `None`.
+/// An operator has edited `old` into `new` by hand. If that has removed the highest id that a
+/// node has ever had, this returns `new` with that id remembered. Otherwise it returns `None`.
 pub fn keep_removed_ids(
     old: &EditableFile,
     new: &EditableFile,
@@ -277,8 +277,7 @@ pub fn keep_removed_ids(
     let root = document.root_element();
     let Some(list) = find::child(root, "clusternodes") else { return Ok(None) };
 
-    let old_nodes = nodes_of(old_document.root_element()).into_iter();
-    let old_highest = old_nodes.filter_map(|node| find::number(node, "nodeid")).max().unwrap_or(0);
+    let old_highest = highest_id(old_document.root_element());
     if old_highest <= highest_id(root) {
         return Ok(None);
     }

@@ -2,7 +2,7 @@
 //! have to be fenced (FR-16). It is replaced atomically, and this module does not interpret its
 //! content.
 //!
-//! The file consists of the line `cman-memory-1`, the hash of the cluster's name (8 bytes), the
+//! The file consists of the line `cman-memory-2`, the hash of the cluster's name (8 bytes), the
 //! content, and the CRC-32 of all that (4 bytes).
 
 use crate::{regular_file, replace_file};
@@ -15,23 +15,37 @@ use std::{
 /// The name of the file in the state directory.
 pub const MEMORY_FILE: &str = "fencing";
 
-const HEAD: &[u8] = b"cman-memory-1\n";
+const HEAD: &[u8] = b"cman-memory-2\n";
+/// Before release 0.8.0, the content had another format.
+const HEAD_1: &[u8] = b"cman-memory-1\n";
 /// Longer than any valid file, because the content also has to fit into a cluster message.
 const FILE_BYTES_MAX: u64 = 1 << 23;
 
 /// Reads the content. It is empty if there is no file, or if the file belongs to another cluster.
+/// `upgrade` converts content of format 1.
 ///
 /// # Errors
 /// The file cannot be read, is damaged, or has another format.
-pub fn load(dir: &Path, cluster: u64) -> io::Result<Vec<u8>> {
+pub fn load(
+    dir: &Path,
+    cluster: u64,
+    upgrade: fn(&[u8]) -> Option<Vec<u8>>,
+) -> io::Result<Vec<u8>> {
     let read = regular_file::read(&dir.join(MEMORY_FILE), FILE_BYTES_MAX);
     let Some(bytes) = regular_file::if_exists(read)? else { return Ok(Vec::new()) };
-    let body = bytes
+    let damaged = || io::Error::other("it is damaged, or has the format of a later release");
+    let (head, body) = bytes
         .split_last_chunk()
         .filter(|(body, checksum)| crc32fast::hash(body).to_be_bytes() == **checksum)
-        .and_then(|(body, _)| body.strip_prefix(HEAD))
-        .ok_or_else(|| io::Error::other("it is damaged, or has the format of a later release"))?;
-    Ok(body.strip_prefix(&cluster.to_be_bytes()).unwrap_or_default().to_vec())
+        .and_then(|(body, _)| body.split_at_checked(HEAD.len()))
+        .ok_or_else(damaged)?;
+
+    match (head, body.strip_prefix(&cluster.to_be_bytes())) {
+        (HEAD | HEAD_1, None) => Ok(Vec::new()),
+        (HEAD, Some(content)) => Ok(content.to_vec()),
+        (HEAD_1, Some(content)) => upgrade(content).ok_or_else(damaged),
+        _ => Err(damaged()),
+    }
 }
 
 /// Writes the content, and waits for the disk.
@@ -58,6 +72,16 @@ pub fn forget(dir: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
+    fn load(dir: &Path, cluster: u64) -> io::Result<Vec<u8>> {
+        super::load(dir, cluster, |content| Some([b"upgraded ", content].concat()))
+    }
+
+    #[test]
+    fn the_file_of_release_0_4_0_is_upgraded() {
+        let samples = Path::new("../../testing/releases/0.4.0");
+        assert_eq!(load(samples, 5).unwrap(), b"upgraded content");
+    }
+
     #[test]
     fn only_an_intact_file_of_the_cluster_is_read() {
         let dir = tempfile::tempdir().unwrap();
@@ -67,9 +91,9 @@ mod tests {
         assert_eq!(load(dir, 5).unwrap(), b"content");
         assert_eq!(load(dir, 6).unwrap(), b"");
 
-        // The format is that of release 0.4.0, and a change of any byte is detected.
+        // The format is that of release 0.8.0, and a change of any byte is detected.
         let good = fs::read(&path).unwrap();
-        assert_eq!(good, fs::read("../../testing/releases/0.4.0/fencing").unwrap());
+        assert_eq!(good, fs::read("../../testing/releases/0.8.0/fencing").unwrap());
         for at in 0..good.len() {
             let mut bytes = good.clone();
             bytes[at] ^= 1;

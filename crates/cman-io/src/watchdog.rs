@@ -2,9 +2,11 @@
 
 pub mod deadline;
 mod driver;
+mod holder;
 pub mod reset_test;
 
 use driver::Driver;
+use holder::Holder;
 use rustix::{
     fs::{major, minor},
     io::Errno,
@@ -45,6 +47,7 @@ pub struct Watchdog {
     device: File,
     driver: Driver,
     timeout: Duration,
+    holder: Holder,
 }
 
 impl Watchdog {
@@ -56,10 +59,14 @@ impl Watchdog {
         let mut device = OpenOptions::new().write(true).open(path)?;
         // Nothing may be written to a file or a disk that was named by mistake.
         let support = support_of(&device)?;
-        match driver_of(&device, &support)
-            .and_then(|driver| Ok((driver, set_timeout(&device, timeout)?)))
-        {
-            Ok((driver, timeout)) => Ok(Self { device, driver, timeout }),
+        match driver_of(&device, &support).and_then(|driver| {
+            Ok((driver, set_timeout(&device, timeout)?, Holder::start(&device)?))
+        }) {
+            Ok((driver, timeout, holder)) => {
+                let mut watchdog = Self { device, driver, timeout, holder };
+                watchdog.holder.outlive_by(watchdog.resets_after());
+                Ok(watchdog)
+            }
             Err(error) => {
                 // Opening the device has started the countdown, so try to stop it again.
                 let _keeps_counting = device.write_all(MAGIC_CLOSE);
@@ -74,6 +81,7 @@ impl Watchdog {
     /// When the driver refuses.
     pub fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
         self.timeout = set_timeout(&self.device, timeout)?;
+        self.holder.outlive_by(self.resets_after());
         Ok(())
     }
 
@@ -114,7 +122,9 @@ impl Watchdog {
     /// # Errors
     /// When the driver refuses.
     pub fn disarm(&mut self) -> io::Result<()> {
-        self.device.write_all(MAGIC_CLOSE)
+        self.device.write_all(MAGIC_CLOSE)?;
+        self.holder.end();
+        Ok(())
     }
 }
 

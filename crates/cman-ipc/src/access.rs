@@ -199,7 +199,9 @@ impl ClassicRequest {
     const fn permission(&self) -> Permission {
         match self {
             Self::DeviceGet => Permission::Membership,
-            Self::FenceGet { .. } | Self::FenceOpen | Self::FenceState => Permission::Monitoring,
+            Self::FenceGet { .. } | Self::FenceOpen | Self::FenceState | Self::GuardWaits => {
+                Permission::Monitoring
+            }
             Self::ShutdownReply { .. } => Permission::Groups,
             Self::BarrierChange { .. }
             | Self::BarrierCheck { .. }

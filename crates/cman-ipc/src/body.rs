@@ -15,7 +15,7 @@ use crate::{
         ConfigEvent, FencingEvent, LinkEvent, NearMissEvent, NodeEvent, PortEvent, QuorumEvent,
         ShutdownEvent, ViewEvent,
     },
-    fencing::{FenceForecast, FencingStatus, GuardState},
+    fencing::{FenceForecast, FencingStatus, GuardState, GuardWait},
     forecast::Assessment,
     locks::{Hindrance, LockChange},
     network_paths::NetworkPathsReply,
@@ -186,7 +186,7 @@ macro_rules! serialized {
 
 serialized! {
     bool i8 u8 u32 u64 String
-    BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
+    BarrierChange DeviceStatus FenceStatus FencingStatus GuardState GuardWait OpenFencing
     KeyChange KeyEntry KeyValue Ring
     LockChange ServiceEvent ServiceStatus InterruptionEvent NearMissEvent
     WitnessQuestion WitnessRing

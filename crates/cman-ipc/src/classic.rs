@@ -142,6 +142,9 @@ messages! {
         FenceOpen = 0x005a => FENCE_OPEN,
         /// The state of fencing -> [`Reply::FenceState`](crate::Reply::FenceState).
         FenceState = 0x0080 => FENCE_STATE,
+        /// The waits for the guards of absent nodes ->
+        /// [`Reply::GuardWaits`](crate::Reply::GuardWaits).
+        GuardWaits = 0x0088 => GUARD_WAITS,
         /// Like [`FenceSet`](Self::FenceSet), but says which loss of the node was fenced, because
         /// it may have rejoined and failed again meanwhile.
         FenceDone {

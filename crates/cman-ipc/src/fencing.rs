@@ -10,7 +10,7 @@
 
 use crate::ids;
 use cman_types::NodeId;
-use core::fmt;
+use core::{fmt, time::Duration};
 use serde::{Deserialize, Serialize};
 
 /// The fence service reports a problem that begins with this until its node is unfenced.
@@ -159,6 +159,29 @@ pub struct NodeFencing {
     pub is_awaited: bool,
     /// The milliseconds within which its guard stops its programs when it has lost its quorum.
     pub guard_ms: Option<u32>,
+}
+
+/// How long a node still has to wait until the guard of an absent node has certainly acted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GuardWait {
+    /// The absent node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// The [`period`](NodeFencing::period) in which it was lost.
+    pub period: u64,
+    /// The milliseconds that are left if the waiting node keeps its quorum.
+    pub left_ms: u32,
+}
+
+impl GuardWait {
+    /// What is left of the wait for this loss of a node; `None` if its guard has promised nothing.
+    #[must_use]
+    pub fn left(waits: &[Self], lost: &NodeFencing) -> Option<Duration> {
+        lost.guard_ms?;
+        let wait =
+            waits.iter().find(|wait| (wait.node, wait.period) == (lost.node, lost.period))?;
+        Some(Duration::from_millis(wait.left_ms.into()))
+    }
 }
 
 /// Whether a node is a member, or why not.

@@ -10,7 +10,7 @@ use crate::{
     corosync::{KeyEntry, KeyValue, Ring},
     diagnosis::Diagnosis,
     error::ErrorReply,
-    fencing::FencingStatus,
+    fencing::{FencingStatus, GuardWait},
     forecast::Assessment,
     group::ListedGroup,
     ids, kind,
@@ -46,6 +46,8 @@ messages! {
         FenceOpen(open: Vec<OpenFencing>) = kind::REPLY | kind::FENCE_OPEN,
         /// Which absent nodes are fenced, and which still have to be.
         FenceState(status: FencingStatus) = kind::REPLY | kind::FENCE_STATE,
+        /// The waits for the guards of absent nodes.
+        GuardWaits(waits: Vec<GuardWait>) = kind::REPLY | kind::GUARD_WAITS,
         /// A part of the list of groups, in ascending order of their names.
         GroupList(chunk: GroupListChunk) = kind::REPLY | kind::GROUP_LIST,
         /// The members of a group in ascending order.

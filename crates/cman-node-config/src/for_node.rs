@@ -49,6 +49,7 @@ pub fn node_config(
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
         // `survivor_acts` marks a pair in which one node continues after it has fenced the other.
         needs_quick_views: config.survivor_acts,
+        has_tie_breaker: config.witness.is_some() || config.has_quorumd || config.two_node,
         fenceable: node_ids().filter(|id| !fencing.methods(*id).is_empty()).collect(),
         stop_times: long_stop_times.collect(),
         unfencing: node_ids().filter(|id| fencing.is_unfenced_at_start(*id)).collect(),

@@ -77,6 +77,9 @@ pub struct NodeConfig {
     /// Whether silent members are removed at once even if that leaves no quorum, because the
     /// remaining node has to fence them.
     pub needs_quick_views: bool,
+    /// Whether nodes that are no majority can get quorum, through a witness, a quorum device or
+    /// `two_node` (LK-14).
+    pub has_tie_breaker: bool,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
     /// The nodes that have to be *unfenced* when they return, because their fencing cuts them off
@@ -105,6 +108,7 @@ impl NodeConfig {
             addresses,
             votes_only: NodeSet::default(),
             needs_quick_views: false,
+            has_tie_breaker: false,
             fenceable: NodeSet::default(),
             unfencing: NodeSet::default(),
             names: NodeNames::default(),

@@ -34,7 +34,8 @@ impl Node {
         let may_quorums_be_disjoint =
             self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
         let is_majority = self.is_majority_without_device(view);
-        self.replicated.set_is_majority(is_majority && !may_quorums_be_disjoint);
+        let has_tie_breaker = self.setup.config.has_tie_breaker;
+        self.replicated.set_is_majority(is_majority && !may_quorums_be_disjoint, has_tie_breaker);
     }
 
     /// Whether the members are a majority without the help of a quorum device, a voter that is not

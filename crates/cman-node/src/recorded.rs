@@ -50,6 +50,7 @@ record!(NodeConfig {
     names: NodeNames,
     votes_only: NodeSet,
     needs_quick_views: bool,
+    has_tie_breaker: bool,
     fenceable: NodeSet,
     unfencing: NodeSet,
     stop_times: BTreeMap<LockName, StopTime>,

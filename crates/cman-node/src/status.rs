@@ -9,7 +9,7 @@
 //! *incarnation* is one run of a node's daemon.
 
 use cman_proto::PeerReport;
-use cman_replicated::fencing::FencingStatus;
+use cman_replicated::fencing::{FencingStatus, GuardWait};
 use cman_types::{Epoch, Instant, NodeId, NodeSet, ViewId, witness::DEVICE_NAME};
 use core::time::Duration;
 
@@ -51,6 +51,7 @@ impl Node {
 
         Status {
             fencing: self.fencing_status(now),
+            guard_waits: self.guard_waits(now),
             former_machines: self.former_machines().iter().collect(),
             awaited_disks: self.replicated.awaited_disks(now).iter().collect(),
             blockade: self.blockade(now),
@@ -115,6 +116,14 @@ impl Node {
             is_settled: self.replicated.is_fencing_settled(),
             nodes: nodes.map(|node| self.fencing_of(node)).collect(),
         }
+    }
+
+    /// How long this node still has to wait for the guards of the absent nodes (FR-09).
+    #[must_use]
+    pub fn guard_waits(&self, now: Instant) -> Vec<GuardWait> {
+        let is_quorate = self.engine.is_quorate(now);
+        let nodes = self.setup.config.nodes();
+        nodes.filter_map(|node| self.replicated.guard_wait(now, is_quorate, node)).collect()
     }
 
     /// Whether the node is in a view and no view change is under way. For checkers.

@@ -98,6 +98,8 @@ impl Engine {
 
     /// This node has no quorum device any more.
     pub const fn forget_device(&mut self) {
+        let is_gone = true;
+        self.votes.device.withdraw(is_gone);
         self.votes.device.is_foreign = false;
         self.votes.device.clear_at = None;
         self.votes.grants.forget_witness();
@@ -249,6 +251,10 @@ impl Engine {
             // the view came first, that member would lose its quorum, and its locks with it.
             let wait = timing.witness_wait(self.cfg.device_poll);
             margin += timing.lengthened(wait) - wait;
+            // The programs of a foreign device pass the vote on at unrelated times.
+            if device.is_foreign {
+                margin += self.cfg.device_poll / 2;
+            }
         }
         Some(device.for_ballot(propose.ballot).map_or(Instant::FAR, |from| from + margin))
     }

@@ -18,11 +18,7 @@
 //!
 //! If the programs end or quorum returns before the guard gives up, it renews the watchdog again.
 //! In every case, the programs are gone within [`Guard::resets_within`] unless quorum has returned.
-//! The other nodes wait for that time with a [`ResetWait`].
-
-mod reset_wait;
-
-pub use reset_wait::ResetWait;
+//! The other nodes wait for that time.
 
 use crate::timing::Timing;
 use cman_types::Instant;
@@ -124,8 +120,10 @@ impl Guard {
     /// pass `stop_time` to get the longest outage during which no guard stops a program.
     #[must_use]
     pub fn outage_within(timing: &Timing, grace_period: Duration) -> Duration {
-        // When the outage begins, the node keeps quorum for the rest of its lease.
-        let lease_left = timing.lease.saturating_sub(timing.lease_age_max());
+        // When the outage begins, the node keeps quorum for the rest of its lease. That of a member
+        // counts from its last reply, which can be older than the coordinator's heartbeat.
+        let lease_left =
+            timing.lease.saturating_sub(timing.lease_age_max() + timing.reply_delay_min());
         // The guard counts from its last decision with quorum, which may be one interval before
         // the lease ends. And after the outage, the nodes need up to `base_token`, the configured
         // failure timeout, to meet again. A node whose ballot is outvoted after the members have

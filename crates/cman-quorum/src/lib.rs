@@ -53,7 +53,7 @@ pub mod votes;
 pub use agreement::BallotVoteChanges;
 pub use cluster_config::{ClusterConfig, Safeguards};
 pub use device::{DeviceError, DeviceWatch};
-pub use guard::{Guard, ResetWait};
+pub use guard::Guard;
 pub use lease::{GrantTable, MemberLease};
 pub use reports::{KnownVotes, VoteReport};
 pub use timing::Timing;

@@ -94,7 +94,7 @@
 //! | `persistence` | writes the memory, and waits for the disks of the others |
 //! | `trust` | decides whether the stored records are up to date |
 //! | `blockade` | notices that the others wait for the disk of this node |
-//! | `guard_waits` | waits for guards again after an interruption of quorum |
+//! | `guard_waits` | measures the time that the guards of absent nodes have had |
 //! | `clients` | requests of this node's clients, and their timeouts |
 //! | `queries` | answers for the daemon and the locks |
 //! | [`automatic`] | for clients: which lost nodes to fence, and when |
@@ -125,10 +125,10 @@ use core::time::Duration;
 pub use absence::FenceProgress;
 pub(crate) use absence::{Absence, AbsentState};
 pub(crate) use clients::Fencing;
-pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing};
+pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, GuardWait, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
 pub(crate) use memory::Memory;
-pub use memory::author_of_memory;
+pub use memory::{author_of_memory, upgrade_memory};
 pub(crate) use persistence::{MemoryOperation, Persistence};
 pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;

@@ -13,7 +13,7 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{FenceStep, Fencing, Persistence, Standing},
+    fencing::{FenceRecord, FenceStep, Fencing, Persistence, Standing},
     groups::Groups,
     locks::{
         DepartureNotice, Departures, FencingFacts, ForeignGrant, LockName, LockRules, Locks, Return,
@@ -107,8 +107,10 @@ impl ReplicatedState {
     }
 
     /// Sets whether the members of the next view share a node with every earlier quorum (LK-14).
-    pub const fn set_is_majority(&mut self, is_majority: bool) {
+    /// `has_tie_breaker` says whether a part of the cluster can have quorum without being that.
+    pub const fn set_is_majority(&mut self, is_majority: bool, has_tie_breaker: bool) {
         self.locks.token_floor.is_majority = is_majority;
+        self.locks.token_floor.has_tie_breaker = has_tie_breaker;
     }
 
     /// Prepares for leaving the cluster: asks the clients of this node to release their locks, and
@@ -169,8 +171,12 @@ impl ReplicatedState {
             self.locks.nodes_needing_fencing().filter(|node| self.awaits_fencing(*node)).collect();
         let possible_holders =
             self.locks.working_nodes().filter(|node| self.is_possible_holder(*node)).collect();
-        let facts =
-            FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() };
+        let facts = FencingFacts {
+            unfenced,
+            has_lost_node: self.open_fencings().next().is_some(),
+            writers: self.writers(),
+            lacks_storage: self.lacks_storage(),
+        };
         // No lock is granted while the picture may still change: during a sync, or before the
         // members have decided how far to trust what their disks say about absent nodes.
         let view_permits_grants = !self.is_syncing() && !self.awaits_trust();
@@ -315,11 +321,11 @@ impl ReplicatedState {
         // fencing must be read before the fencing records of the members are combined.
         let missed_grants = self.locks.takeovers.missed_grants(self.locks.me, &all);
         let has_missed_quorum = self.locks.takeovers.has_missed_quorum(&all);
-        let known_fenced_at = self.fenced(self.locks.me).map(|record| record.at);
+        let known_fencing = self.fenced(self.locks.me).cloned();
         self.fencing.on_synced(all);
         self.follow_fencing();
         if has_missed_quorum {
-            self.report_return(missed_grants, known_fenced_at);
+            self.report_return(missed_grants, known_fencing.as_ref());
         }
 
         self.out.push(Output::Synced { view });
@@ -331,15 +337,20 @@ impl ReplicatedState {
     /// Tells the daemon if the others have granted locks or fenced this node while it was away.
     /// Work that is still running here may then be running elsewhere too (LK-18, FR-22).
     ///
-    /// `known_fenced_at` is the time of this node's last fencing, as it was known before the sync.
-    fn report_return(&mut self, grants: Vec<ForeignGrant>, known_fenced_at: Option<u64>) {
+    /// `known` is this node's last fencing, as it was known before the sync.
+    fn report_return(&mut self, grants: Vec<ForeignGrant>, known: Option<&FenceRecord>) {
         let Locks { me, takeovers, issued_tokens, .. } = &self.locks;
         let last_fencing = self.fenced(*me).cloned();
 
         // A member that has been fenced and is still running is marked. But the mark stays for as
         // long as the node is a member, so it may be from an old fencing, of which the daemon
-        // knows.
-        let is_fencing_new = last_fencing.as_ref().map(|record| record.at) != known_fenced_at;
+        // knows. And if this node has had quorum in a view that its fencers never saw, its present
+        // work is younger than the fencing.
+        let identity = |record: &FenceRecord| (record.seen_in, record.at);
+        let is_fencing_new = last_fencing.as_ref().is_some_and(|record| {
+            Some(identity(record)) != known.map(identity)
+                && record.seen_in >= takeovers.contact().epoch
+        });
         let has_outlived_fencing = is_fencing_new && self.presence(*me).mark.is_some();
         if grants.is_empty() && !has_outlived_fencing {
             return;

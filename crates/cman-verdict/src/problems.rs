@@ -32,9 +32,9 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     problems.extend(facts.diagnosis.problems.iter().map(|alarm| of_alarm(facts, alarm)));
 
     // While a member does not respond, all paths to it fail. That is no fault of the network.
-    if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
-        problems.extend(of_paths(facts));
-    }
+    let late = problems.iter().filter(|problem| problem.code == ProblemCode::NodeLate);
+    let late: Vec<_> = late.map(|problem| problem.node).collect();
+    problems.extend(of_paths(facts).into_iter().filter(|path| !late.contains(&path.node)));
 
     for service in facts.services {
         problems.extend(service_problems::of_state(facts, service));

@@ -1,4 +1,4 @@
-//! A model of fencing by the watchdog, with the real `Guard` and `ResetWait` (FR-09).
+//! A model of fencing by the watchdog, with the real `Guard` (FR-09).
 //!
 //! A machine's *guard* renews the watchdog only while the machine has quorum, or its programs have
 //! stopped in time. So once another node has had quorum without the guarded machine for long
@@ -10,8 +10,8 @@
 //! the two never have quorum apart at the same time (INV-QUORUM).
 
 use crate::report::Describe;
-use cman_quorum::guard::{Guard, INTERVAL, ResetWait};
-use cman_types::{Epoch, Instant};
+use cman_quorum::guard::{Guard, INTERVAL};
+use cman_types::Instant;
 use core::time::Duration;
 use stateright::{Model, Property};
 
@@ -36,8 +36,8 @@ pub struct Machines {
     /// Whether programs are using shared resources. They start only with quorum.
     programs_run: bool,
     is_reset: bool,
-    /// The other node's wait for the reset, while the guarded machine is not in its view.
-    wait: Option<ResetWait>,
+    /// Since when the other node has had quorum without the guarded machine.
+    alone_since: Option<Instant>,
     /// Whether the other node counts the guarded machine as fenced.
     is_fenced: bool,
 }
@@ -64,7 +64,6 @@ pub struct Step {
     quorum: Quorum,
     programs_stop: bool,
     guard_runs: bool,
-    /// If the other node is paused, it does not see that quorum was lost.
     other_runs: bool,
 }
 
@@ -103,19 +102,12 @@ impl Machines {
     }
 
     fn run_other(&mut self, step: Step) {
-        if step.quorum == Quorum::Both {
-            self.wait = None;
+        // Even a daemon that was paused knows from the end of its lease that it has lost quorum.
+        if step.quorum != Quorum::Other {
+            self.alone_since = None;
         } else if step.other_runs {
-            let reset_time = Guard::resets_within(STOP_TIME, WATCHDOG);
-            let wait = self.wait.get_or_insert_default();
-            let is_quorate = step.quorum == Quorum::Other;
-            // `ResetWait` starts over when the other node's view changes, so it needs a view number
-            // (`Epoch`). The model has no views. But each time that the guarded node has had
-            // quorum, the other node needs a new view to get quorum again. So `quorate_at` changes
-            // exactly when the view must change, and can stand in for its number.
-            let view = Epoch(self.quorate_at.as_nanos());
-            wait.observe(self.now, view, is_quorate);
-            self.is_fenced = wait.remaining(reset_time).is_zero();
+            let since = *self.alone_since.get_or_insert(self.now);
+            self.is_fenced = self.now.since(since) >= Guard::resets_within(STOP_TIME, WATCHDOG);
         }
     }
 }
@@ -133,7 +125,7 @@ impl Model for Guarding {
             renewed_at: now,
             programs_run: false,
             is_reset: false,
-            wait: None,
+            alone_since: None,
             is_fenced: false,
         }]
     }

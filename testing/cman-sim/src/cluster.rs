@@ -272,6 +272,7 @@ impl Cluster {
             // In a pair, the survivor may have to fence its partner without quorum. So it must
             // install its view at once, and not wait for the silent partner to return.
             needs_quick_views: self.len() == 2,
+            has_tie_breaker: self.two_node || self.device_votes > 0,
             unfencing: self.votes.iter().filter(|_| self.unfences).map(|(node, _)| *node).collect(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
         }

@@ -10,8 +10,10 @@ use super::{
     manager::{ALL_INTERFACES, Manager, UNIT},
     order_files::{self, UnitFiles},
 };
-use cman_service::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
-use std::collections::BTreeMap;
+use cman_service::units::{
+    Account, Catalog, CommandLine, Definition, Dependencies, Mount, UnitState,
+};
+use std::{collections::BTreeMap, path::Path};
 use zvariant::{OwnedValue, Value};
 
 /// The controllers of control groups. If a group's name could collide with one of their files, such
@@ -252,7 +254,7 @@ impl Properties {
             stop: self.lines(&["ExecStop", "ExecStopPost"]),
             needed_files: self.needed_files(),
             preparable_files: self.preparable_files(),
-            needed_user: self.needed_user(),
+            needed_accounts: self.needed_accounts(),
             state_directories: Vec::from_iter(
                 self.names(&["StateDirectory"]).iter().map(|name| format!("/var/lib/{name}")),
             ),
@@ -326,19 +328,29 @@ impl Properties {
         }
         // An optional directory begins with `!`. It needs no special case, because the caller
         // examines only paths that begin with `/etc`, `/usr`, `/opt` and the like.
-        if !self.has_own_files() {
-            files.push(self.text("WorkingDirectory"));
+        let directory = self.text("WorkingDirectory");
+        let is_created_by_systemd = self
+            .names(&["ConfigurationDirectory"])
+            .iter()
+            .any(|name| Path::new("/etc").join(name).starts_with(&directory));
+        if !self.has_own_files() && !is_created_by_systemd {
+            files.push(directory);
         }
         files
     }
 
-    /// The name of the user as whom the unit runs, if that account must exist on this machine. It
+    /// The user and the groups as which the unit runs, if they must exist on this machine. They
     /// need not for a numeric id, for a dynamic user, or for a unit that sees other files than the
     /// machine's.
-    fn needed_user(&self) -> Option<String> {
-        let user = self.text("User");
-        let is_name = user.chars().any(|character| !character.is_ascii_digit());
-        (is_name && !self.is_set("DynamicUser") && !self.has_own_files()).then_some(user)
+    fn needed_accounts(&self) -> Vec<Account> {
+        if self.is_set("DynamicUser") || self.has_own_files() {
+            return Vec::new();
+        }
+        let is_name = |text: &String| text.chars().any(|character| !character.is_ascii_digit());
+        let mut groups = self.names(&["SupplementaryGroups"]);
+        groups.push(self.text("Group"));
+        let user = Some(self.text("User")).filter(is_name).map(Account::User);
+        user.into_iter().chain(groups.into_iter().filter(is_name).map(Account::Group)).collect()
     }
 }
 

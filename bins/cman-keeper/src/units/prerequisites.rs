@@ -4,7 +4,7 @@
 //! A false alarm would keep a healthy node from running the service, so anything doubtful counts as
 //! present. If it is missing after all, the start fails.
 
-use cman_service::units::Composition;
+use cman_service::units::{Account, Composition};
 use std::{fs, path::Path};
 
 /// The directories in which systemd looks for accounts that are not in `/etc/passwd`.
@@ -17,8 +17,14 @@ pub(super) fn missing(composition: &Composition) -> Option<String> {
     if let Some((file, unit)) = files.find(|(file, _)| lacks_file(Path::new(file))) {
         return Some(format!("{file} does not exist, and {unit} needs it"));
     }
-    let (user, unit) = composition.needed_users.iter().find(|(user, _)| lacks_user(user))?;
-    Some(format!("the user {user} does not exist, and {unit} needs it"))
+    composition.needed_accounts.iter().find_map(|(account, unit)| {
+        let (kind, database, name) = match account {
+            Account::User(name) => ("user", "passwd", name),
+            Account::Group(name) => ("group", "group", name),
+        };
+        lacks_account(kind, database, name)
+            .then(|| format!("the {kind} {name} does not exist, and {unit} needs it"))
+    })
 }
 
 /// Whether a file is certainly missing. One behind a dangling link is not, because the link may
@@ -28,22 +34,24 @@ fn lacks_file(file: &Path) -> bool {
 }
 
 /// Whether an account is certainly missing. Only local files are read, because a directory server
-/// such as LDAP could block this thread.
-fn lacks_user(name: &str) -> bool {
-    let Ok(accounts) = fs::read_to_string("/etc/passwd") else { return false };
-    let has_record = |directory| Path::new(directory).join(format!("{name}.user")).exists();
+/// such as LDAP could block this thread. `database` is the name of the file in `/etc`.
+fn lacks_account(kind: &str, database: &str, name: &str) -> bool {
+    let Ok(accounts) = fs::read_to_string(Path::new("/etc").join(database)) else { return false };
+    let has_record = |directory| Path::new(directory).join(format!("{name}.{kind}")).exists();
 
     !accounts.lines().any(|line| line.split(':').next() == Some(name))
         && !USER_DATABASES.into_iter().any(has_record)
-        && fs::read_to_string("/etc/nsswitch.conf").is_ok_and(|text| has_only_local_users(&text))
+        && fs::read_to_string("/etc/nsswitch.conf").is_ok_and(|text| is_only_local(&text, database))
 }
 
 /// Whether this content of `nsswitch.conf` names no other source of accounts than local files.
-fn has_only_local_users(nsswitch_conf: &str) -> bool {
-    let Some(sources) = nsswitch_conf.lines().find_map(|line| line.strip_prefix("passwd:")) else {
+fn is_only_local(nsswitch_conf: &str, database: &str) -> bool {
+    let mut lines = nsswitch_conf.lines();
+    let Some(sources) = lines.find_map(|line| line.strip_prefix(database)?.strip_prefix(':'))
+    else {
         return false;
     };
-    sources.split_whitespace().all(|source| ["files", "systemd"].contains(&source))
+    sources.split_whitespace().all(|word| ["files", "systemd", "[SUCCESS=merge]"].contains(&word))
 }
 
 #[cfg(test)]
@@ -62,8 +70,9 @@ mod tests {
 
     #[test]
     fn accounts_are_judged_only_without_a_directory_server() {
-        assert!(has_only_local_users("# passwd: sss\npasswd:  files systemd\ngroup: sss\n"));
-        assert!(!has_only_local_users("passwd: files sss\n"));
-        assert!(!has_only_local_users(""));
+        let conf = "# passwd: sss\npasswd:  files systemd\ngroup: files sss\n";
+        assert!(is_only_local(conf, "passwd"));
+        assert!(!is_only_local(conf, "group"));
+        assert!(!is_only_local("", "passwd"));
     }
 }

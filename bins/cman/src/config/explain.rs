@@ -32,6 +32,7 @@ use cman_quorum::{Timing, guard::Guard};
 use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::losses::Loss;
+use core::time::Duration;
 use serde::Serialize;
 
 /// Prints the summary, or answers the question. The exit status is 0 unless the answer is that the
@@ -51,6 +52,10 @@ pub(crate) fn run(
     let mut parsed = configured.clone();
     if !unguarded.is_empty() {
         parsed.config.guard = None;
+    } else if running.is_some()
+        && let Some(guard) = &mut parsed.config.guard
+    {
+        guard.timeout = reset_delay(guard, cluster.longest_guard_promise());
     }
     let config = &parsed.config;
     let electorate = Electorate::new(&parsed, running.as_ref());
@@ -89,6 +94,17 @@ pub(crate) fn run(
 fn full_text(parsed: &Parsed, summary: &str) -> String {
     let timeline = explain_fencing::timeline(parsed).unwrap_or_default();
     format!("{}{timeline}\n{summary}", tolerance::summary(parsed))
+}
+
+/// How long the slowest watchdog needs, given the longest time that a guard has `promised`. Some
+/// drivers reset the machine only when their timeout expires for the second time.
+fn reset_delay(guard: &GuardConfig, promised: Duration) -> Duration {
+    let mut delay = guard.timeout;
+    // A promise is rounded to milliseconds.
+    while Guard::resets_within(guard.stop_time, delay) + Duration::from_millis(1) < promised {
+        delay += Duration::from_secs(1);
+    }
+    delay
 }
 
 /// The nodes whose watchdog does not count as fencing. Only the nodes themselves know that, so
@@ -283,6 +299,19 @@ fn as_json(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `iTCO_wdt` resets the machine only when its timeout expires for the second time.
+    #[test]
+    fn a_watchdog_needs_as_long_as_its_guard_has_promised() {
+        let text = r#"<cluster name="a" config_version="1"><guard timeout="6"/>
+            <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes></cluster>"#;
+        let guard = cman_config::parse("", text.as_bytes()).unwrap().config.guard.unwrap();
+        let promise_for = |delay| Guard::resets_within(guard.stop_time, delay);
+
+        assert_eq!(reset_delay(&guard, Duration::ZERO), guard.timeout);
+        assert_eq!(reset_delay(&guard, promise_for(guard.timeout)), guard.timeout);
+        assert_eq!(reset_delay(&guard, promise_for(guard.timeout * 2)), guard.timeout * 2);
+    }
 
     /// Runs `explain --without NODE` for a cluster whose service `web` may run on n1 and n2, of
     /// which n2 is drained (takes no services). Returns the summary followed by the answer, and the

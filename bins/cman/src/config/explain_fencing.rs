@@ -276,6 +276,6 @@ The steps of a failover, each counted from the moment that a node dies:
     fn the_times_of_the_guard_are_named() {
         let parsed = with_guards(3);
         assert_eq!(takeover(&parsed), "a silent node is fenced after up to 9.4 s");
-        assert!(outage(&parsed).contains("up to 2.7 s no machine is reset"), "{}", outage(&parsed));
+        assert!(outage(&parsed).contains("up to 2.6 s no machine is reset"), "{}", outage(&parsed));
     }
 }

@@ -162,6 +162,8 @@ impl Run<'_> {
         command
             .args(self.arguments)
             .env("PATH", search_path())
+            // `sg_persist` would open a disk for writing, and udev would recreate its partitions.
+            .env("SG_PERSIST_IN_RDONLY", "1")
             .envs(self.variables.iter().copied());
         for (name, _) in std::env::vars_os() {
             if CALLER_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {

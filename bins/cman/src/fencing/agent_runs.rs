@@ -212,7 +212,9 @@ fn input(
     for option in file_options.iter().chain(device.options()) {
         let _ = writeln!(input, "{}={}", option.name, storage::value_for_agent(device, option));
     }
-    if device.options().all(|option| option.name != "nodename") {
+    // For the agent of Proxmox, this option names the hypervisor's host instead of the victim.
+    let takes_name = device.agent_name() != "fence_pve";
+    if takes_name && device.options().all(|option| option.name != "nodename") {
         let _ = writeln!(input, "nodename={node}");
     }
     if let Some(action) = action {

@@ -14,10 +14,9 @@ use cman_client::{
     Connection, Error, Socket,
     ipc::{ErrorCode, problems::ProblemCode},
 };
-use cman_io::clock;
-use cman_quorum::ResetWait;
-use cman_replicated::fencing::{Decision, FencingStatus, Standing};
-use cman_types::{Epoch, NodeId};
+use cman_io::{clock, lease_page::LeaseReader};
+use cman_replicated::fencing::{CLAIM_TIMEOUT, Decision, FencingStatus, GuardWait, Standing};
+use cman_types::NodeId;
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -69,11 +68,11 @@ pub(crate) struct Claim {
     pub(crate) held: Option<Connection>,
     /// The result of the last check. Once a check has failed, all later ones fail too.
     last_check: Result<(), String>,
-    /// Measures how long the cluster has waited for the guard. The fence service starts it when the
-    /// node is lost, and each check continues it.
-    pub(crate) reset_wait: Option<ResetWait>,
-    /// The time within which the guard has promised to stop its node, as of the last check.
-    guard_time: Option<Duration>,
+    /// Whether the attempt itself waits for the guard, instead of running the guard's agent.
+    pub(crate) follows_guard: bool,
+    /// How much longer the guard needed at the last check. `None` if it has promised nothing, or
+    /// unless the attempt follows the guard.
+    pub(crate) guard_time_left: Option<Duration>,
 }
 
 impl Claim {
@@ -85,25 +84,36 @@ impl Claim {
             decision,
             held: None,
             last_check: Ok(()),
-            reset_wait: None,
-            guard_time: None,
+            follows_guard: false,
+            guard_time_left: None,
         }
     }
 
-    /// How much longer the guard needed at the last check. `None` if it has promised nothing, or if
-    /// this attempt does not measure that time.
-    pub(crate) fn guard_time_left(&self) -> Option<Duration> {
-        Some(self.reset_wait.as_ref()?.remaining(self.guard_time?))
+    /// A daemon that stalls revokes nothing as long as its node has quorum. So an automatic fencing
+    /// waits for an answer until the lease ends.
+    fn connect(&self) -> Result<Connection, Error> {
+        let lease_end = LeaseReader::open(&self.run_dir).ok().and_then(|page| page.deadline());
+        let timeout = match lease_end {
+            Some(end) if self.is_automatic() => {
+                end.since(clock::now()).clamp(TIMEOUT, CLAIM_TIMEOUT)
+            }
+            _ => TIMEOUT,
+        };
+        Connection::open_within(&self.run_dir, Socket::Admin, "fence_node", timeout)
     }
 
-    fn update_guard_wait(&mut self, status: &FencingStatus) {
-        let guard_ms = status.of(self.node).and_then(|victim| victim.guard_ms);
-        self.guard_time = guard_ms.map(|ms| Duration::from_millis(ms.into()));
-        if let Some(wait) = &mut self.reset_wait {
-            // The wait starts over if this node loses quorum, or if the membership changes, which
-            // gives it a new epoch.
-            wait.observe(clock::now(), Epoch(status.epoch), status.quorate && status.is_synced);
+    /// Reads the state of fencing, and notes the time that the guard has left.
+    fn read_status(&mut self) -> Result<FencingStatus, Error> {
+        self.guard_time_left = None;
+        let mut daemon = self.connect()?;
+        let status = daemon.fencing_status()?;
+        if self.follows_guard
+            && let Some(victim) = status.of(self.node)
+            && victim.guard_ms.is_some()
+        {
+            self.guard_time_left = GuardWait::left(&daemon.guard_waits()?, victim);
         }
+        Ok(status)
     }
 
     /// The *membership period* in which the fencing was decided. A new period begins whenever a
@@ -119,7 +129,7 @@ impl Claim {
     /// Takes the claim, or renews it.
     pub(crate) fn take(&mut self) -> Result<(), Refusal> {
         let was_held = self.held.is_some();
-        let daemon = self.held.take().or_else(|| connect(&self.run_dir).ok());
+        let daemon = self.held.take().or_else(|| self.connect().ok());
         let mut daemon = daemon.ok_or(Refusal::Unknown)?;
 
         let only_if_lost = self.is_automatic();
@@ -149,8 +159,7 @@ impl Claim {
     /// an automatic fencing ends, but one that was requested goes on.
     fn ask_daemon(&mut self, moment: Moment) -> Result<(), String> {
         let Some(decision) = self.decision else { return Ok(()) };
-        let status = status(&self.run_dir).inspect(|status| self.update_guard_wait(status));
-        let validity = match (status, moment) {
+        let validity = match (self.read_status().ok(), moment) {
             (Some(status), Moment::Before) => decision.may_begin(&status),
             (Some(status), Moment::During) => decision.may_continue(&status),
             (None, _) if self.is_automatic() => return Err("the daemon does not answer".to_owned()),

@@ -236,11 +236,11 @@ impl<'a> AgentRunner<'a> {
     /// The guard of a node promises to stop that node within a certain time after the node has been
     /// lost. This waits for the rest of that time, and returns whether it has passed (FR-09).
     ///
-    /// If it returns `false`, the guard's agent has to run. That agent waits for the full time, or
+    /// If it returns `false`, the guard's agent has to run. That agent waits in the same way, or
     /// reports why the guard cannot be relied on.
     fn wait_for_guard(&self, claim: &mut Claim) -> bool {
         while claim.check(Moment::Before).is_ok()
-            && let Some(left) = claim.guard_time_left()
+            && let Some(left) = claim.guard_time_left
         {
             if left.is_zero() {
                 return true;

@@ -28,7 +28,6 @@ use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, Parsed};
 use cman_failover_plan::doubts::Doubts;
 use cman_io::{lease_page::LeaseReader, lock::Lock};
-use cman_quorum::ResetWait;
 use cman_replicated::fencing::{
     Decision, FencingStatus, NodeFencing, Standing, automatic::JobOutcome,
     storage_checks::StorageJob,
@@ -97,18 +96,14 @@ impl Jobs<'_> {
         self.supervisor_while(|status| !status.nodes.iter().any(|node| node.is_claimed))
     }
 
-    /// Fences a node, unless another program is doing that. `reset_wait` measures how long the
-    /// cluster has waited for the node's *guard*, which stops the node or resets it by its
-    /// watchdog.
-    pub(crate) fn fence(&self, decision: Decision, reset_wait: Option<ResetWait>) -> JobOutcome {
+    /// Fences a node, unless another program is doing that.
+    pub(crate) fn fence(&self, decision: Decision) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
         // With `two_node`, a node that is cut off may continue alone, so the other one cannot rely
         // on its guard. The guard's agent has to run in that case, and reports the problem.
-        if !self.parsed.config.two_node {
-            claim.reset_wait = reset_wait;
-        }
+        claim.follows_guard = !self.parsed.config.two_node;
         // Another program has the claim, or the reason for the fencing has gone. Neither is a
         // failure.
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
@@ -119,7 +114,7 @@ impl Jobs<'_> {
         let has_never_joined = decision.victim().incarnation == 0;
         let why =
             if has_never_joined { "has not joined since the cluster started" } else { "was lost" };
-        self.messages.write(&format!("{} {why}, and is fenced now.", target.node.name));
+        self.messages.write(&format!("{} {why}. Trying to fence it.", target.node.name));
         let mut runner = self.runner(&target, self.messages);
         let result = runner.fence(claim);
         let text =

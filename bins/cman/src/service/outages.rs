@@ -13,11 +13,12 @@ use cman_client::ipc::{
     problems::{Problem, ProblemCode},
     services::ServiceStatus,
 };
+use cman_config::Step;
 use cman_overview::{history::name, services};
 use cman_tool_support::Failure;
 use cman_types::NodeId;
 use cman_verdict::words::listed;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, env, fs, os::unix::fs::MetadataExt, path::Path};
 
 /// The warning before a drain, if a service on that node has no *standby*: another node that is
 /// ready to take it over.
@@ -54,12 +55,45 @@ fn tying_alarms(common: &Common) -> Vec<Problem> {
     alarms
 }
 
+/// Fails if this command was started on a file system of the service. The unmount would kill the
+/// command, and the shell from which it came.
+fn refuse_from_its_disk(common: &Common, service: &str) -> Result<(), Failure> {
+    let find_mount = || {
+        let text = common.connect_admin().ok()?.configuration().ok()?;
+        let config = cman_config::parse("", &text).ok()?.config;
+        super::find(&config, service).ok()?.steps.iter().find_map(|step| {
+            let Step::Mount(mount) = step else { return None };
+            let directory = fs::canonicalize(&mount.directory).ok()?;
+            // The device also shows a bind mount or a deleted directory. The path also shows a
+            // further mount below this one.
+            let is_here = device_of(Path::new(".")) == device_of(&directory)
+                || env::current_dir().is_ok_and(|here| here.starts_with(&directory));
+            let is_mounted = device_of(&directory) != directory.parent().and_then(device_of);
+            (is_here && is_mounted).then_some(directory)
+        })
+    };
+    let Some(directory) = find_mount() else { return Ok(()) };
+    Err(Failure::new(
+        format!(
+            "This would kill your shell, which is in {}, a disk of {service}.",
+            directory.display()
+        ),
+        "Nothing was changed. Run `cd /`, and repeat the command.",
+    ))
+}
+
+fn device_of(path: &Path) -> Option<u64> {
+    Some(path.metadata().ok()?.dev())
+}
+
 /// Fails if one of the alarms concerns this service, and the service is running.
 fn refuse(
     common: &Common,
     service: &str,
     is_relevant: impl Fn(&Problem) -> bool,
 ) -> Result<(), Failure> {
+    refuse_from_its_disk(common, service)?;
+
     let mut alarms = tying_alarms(common).into_iter().filter(is_relevant);
     let Some(alarm) = alarms.find(|alarm| alarm.service.as_deref() == Some(service)) else {
         return Ok(());
@@ -92,9 +126,6 @@ pub(crate) fn refuse_move(common: &Common, service: &str) -> Result<(), Failure>
 
 /// Like [`refuse_move`], for all services on the node with this name.
 pub(crate) fn refuse_drain(common: &Common, node: &str) -> Result<(), Failure> {
-    if tying_alarms(common).is_empty() {
-        return Ok(());
-    }
     let mut on_node = holders(common).into_iter().filter(|(_, holder)| holder == node);
     on_node.try_for_each(|(service, _)| refuse_move(common, &service))
 }

@@ -4,7 +4,7 @@
 //! from its datagrams.
 
 use crate::engine::{EngineCommand, EngineHandle};
-use cman_config::{Config, Family};
+use cman_config::{Config, Family, NodeConfig};
 use cman_io::resolve::addresses_of;
 use cman_types::{NodeId, address::is_refused_loopback};
 use std::{
@@ -30,11 +30,14 @@ pub(crate) fn resolve(
     engine: EngineHandle,
 ) -> io::Result<()> {
     let port = config.port;
+    // If this machine has followed its name to a new address, the others may have too (CF-17).
+    let written = config.node(own_node).and_then(NodeConfig::written_address);
+    let has_moved = written.is_some_and(|written| written != own);
     let mut unresolved: Vec<(NodeId, String)> = config
         .nodes
         .iter()
         .filter(|node| node.id != own_node)
-        .map(|node| (node.id, node.host().to_owned()))
+        .map(|node| (node.id, if has_moved { &node.name } else { node.host() }.to_owned()))
         .collect();
 
     thread::Builder::new().name("cman-peers".into()).stack_size(STACK_BYTES).spawn(move || {

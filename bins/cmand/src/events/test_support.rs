@@ -64,6 +64,7 @@ pub(crate) fn status(epoch: u64, votes: u32) -> node::Status {
             is_settled: true,
             nodes: Vec::new(),
         },
+        guard_waits: Vec::new(),
         shown_epoch: Some(event.view.id.epoch),
         view: Some(event.view),
         working: true,

@@ -55,6 +55,9 @@ pub(crate) async fn handle(
             let status = context.engine.status().await?.status;
             Ok(Reply::FenceOpen(fencing::open_fencings(&status, &context.configuration.config())))
         }
+        ClassicRequest::GuardWaits => {
+            Ok(Reply::GuardWaits(context.engine.status().await?.status.guard_waits))
+        }
         ClassicRequest::FenceState => {
             Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
         }

@@ -157,7 +157,8 @@ mod tests {
     #[test]
     fn fencing_before_the_last_failure_is_hidden() {
         let agent = Bytes::from_static(b"fence_apc\xff");
-        let record = FenceRecord { at: 1_000_000_000, agent, fenced: true };
+        let record =
+            FenceRecord { seen_in: Default::default(), at: 1_000_000_000, agent, fenced: true };
         // The record has the time in seconds, and the shown fencing in nanoseconds. The invalid
         // byte in the name is replaced.
         let shown = shown_fencing(&record).unwrap();

@@ -94,7 +94,7 @@ pub(crate) async fn request(
 async fn hold_vote(context: &Context, request: LeaveRequest) -> Result<Objections, VoteConflict> {
     let limit = context.key_map.number("cfg.shutdown_timeout").map(Duration::from_millis);
     let limit = limit.unwrap_or_else(|| context.configuration.config().shutdown_timeout);
-    context.events.shutdown.hold(request, limit).await
+    context.events.shutdown.hold(request, limit.min(cman_config::SHUTDOWN_TIMEOUT_MAX)).await
 }
 
 /// If something on this node still needs the cluster, returns a clause that names it, and the

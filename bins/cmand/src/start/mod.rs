@@ -6,6 +6,7 @@
 //! | [`daemonize`], [`startup_pipe`] | the background process, and its report to the caller |
 //! | [`prepare`] | all steps of a start, in order |
 //! | [`initial_config`] | reads the configurations and the keys, and chooses among them |
+//! | [`last_interface`] | the interface on which the machine last had its address |
 //! | [`own_node`] | which configured node this machine is, and its address |
 //! | [`startup_lock`] | prevents a second start while the first one resolves names |
 //! | [`run_dir`] | the locked directory with the sockets for clients |
@@ -21,6 +22,7 @@ mod earlier_promises;
 mod first_sockets;
 mod inherited_state;
 mod initial_config;
+mod last_interface;
 pub(crate) mod legacy_socket_links;
 pub(crate) mod node_setup;
 mod overrides;

@@ -15,7 +15,7 @@ use cman_io::{
 use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSION};
 use cman_node_config::node_config;
-use cman_replicated::fencing::author_of_memory;
+use cman_replicated::fencing::{author_of_memory, upgrade_memory};
 use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 
@@ -96,7 +96,7 @@ fn machine_id_hash() -> u64 {
 /// Reads what the last daemon has stored about fencing, such as which nodes were fenced. The result
 /// is empty if the file is lost (FR-19).
 fn fencing_memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
-    let memory = memory_file::load(state_dir, cluster).unwrap_or_else(|error| {
+    let memory = memory_file::load(state_dir, cluster, upgrade_memory).unwrap_or_else(|error| {
         tracing::warn!(
             "cannot use {}: {error}; this node learns from the others which nodes were fenced",
             state_dir.join(MEMORY_FILE).display()

@@ -4,7 +4,8 @@
 //! or else the name. A cluster may use several networks, called *links*; this file deals with the
 //! first.
 
-use crate::{start::args::Args, start_error::StartError};
+use super::{args::Args, last_interface};
+use crate::start_error::StartError;
 use cman_config::{Config, Family, NodeConfig, OwnNode};
 use cman_io::{
     interface::{Interface, interfaces},
@@ -16,6 +17,7 @@ use cman_io::{
 use cman_types::NodeId;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    path::Path,
     thread,
     time::{Duration, Instant},
 };
@@ -104,9 +106,10 @@ fn resolve_nodes(config: &Config) -> Vec<(NodeId, Vec<IpAddr>)> {
 pub(super) fn interface(
     config: &Config,
     own: &NodeConfig,
+    state_dir: &Path,
     on_wait: impl Fn(&str),
 ) -> Result<Interface, StartError> {
-    if let Some(interface) = interface_after_move(config, own) {
+    if let Some(interface) = interface_after_move(config, own, state_dir) {
         tracing::warn!(
             "this machine no longer has the address {}, so it uses {}, the address of its name",
             own.host(),
@@ -164,7 +167,7 @@ pub(super) fn interface(
 
 /// If this machine no longer has its configured `address`, returns the interface with the address
 /// that the node's name resolves to (CF-17).
-fn interface_after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
+fn interface_after_move(config: &Config, own: &NodeConfig, state_dir: &Path) -> Option<Interface> {
     let written = own.written_address()?;
     let find_now = |name| own_interface(name, Some(written), Duration::ZERO, |_| ()).ok();
     if find_now(own.host()).is_some() {
@@ -175,9 +178,11 @@ fn interface_after_move(config: &Config, own: &NodeConfig) -> Option<Interface> 
     // The machine need not have moved. The `address` attributes may put the cluster on a private
     // network whose interface is merely late, while the names resolve to a public one. A daemon
     // that started there would never find the other nodes. So the name is trusted only if this is
-    // the only node, or if some node's name resolves to that node's configured address.
-    let is_alone = config.nodes.len() == 1;
-    let may_move = is_alone || config.follows_names(&addresses_of_all(&config.names_of_nodes()));
+    // the only node, if its address has replaced the configured one, or if some node's name
+    // resolves to that node's configured address.
+    let may_move = config.nodes.len() == 1
+        || last_interface::was_readdressed(state_dir, &moved)
+        || config.follows_names(&addresses_of_all(&config.names_of_nodes()));
     if may_move && Family::of(moved.address) == Family::of(written) { Some(moved) } else { None }
 }
 
@@ -187,7 +192,8 @@ fn explain(own: &NodeConfig, error: &ResolveError) -> String {
         (Some(address), ResolveError::NotHere { .. }) => format!(
             "the configuration gives {} the address {address}, but no interface that is up has it; \
              bring the network up, or correct `address` with `cman config edit` on a running node \
-             and invite this one again; edit the file here only if no node is running",
+             and invite this one again; if no node is running, correct it in the file of each \
+             node, and raise `config_version` there",
             own.name
         ),
         (None, ResolveError::Loopback { .. } | ResolveError::Unknown { .. }) => {

@@ -80,7 +80,7 @@ pub(crate) fn prepare(
     // This lock needs no file. It keeps a second start out until the run directory is locked.
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
-        interface: own_node::interface(&config, &own_node, on_wait)?,
+        interface: own_node::interface(&config, &own_node, &args.state_dir, on_wait)?,
         longest_token: token_of(&config),
         run_dir: args.run_dir.clone(),
         config,
@@ -102,6 +102,11 @@ pub(crate) fn prepare(
     // Fails if the clients of a former daemon have left cluster state on this machine.
     let dirty_flag = DirtyFlag::check(&args.run_dir, args.force_clean)?;
     let mut state_dir = StateDir::acquire(&args.state_dir)?;
+
+    let own = &startup.interface;
+    if startup.own_node.written_address() == Some(own.address) && own.up {
+        super::last_interface::store(&args.state_dir, own);
+    }
 
     let lease = LeaseWriter::create(run_dir.lease_page_dir(), startup.own_node.id)?;
     let earlier_token = earlier.iter().map(token_of).max().unwrap_or_default();

@@ -16,7 +16,7 @@ use cman_ipc::ErrorCode;
 use cman_ipc::{
     ClassicRequest, Reply, Request,
     classic::{AGENT_NAME_MAX, FenceStatus, OpenFencing},
-    fencing::{FenceForecast, FencingStatus, GuardState},
+    fencing::{FenceForecast, FencingStatus, GuardState, GuardWait},
 };
 use cman_types::NodeId;
 use std::time::Duration;
@@ -83,6 +83,14 @@ impl Connection {
     pub fn open_fencings(&mut self) -> Result<Vec<OpenFencing>, Error> {
         match self.request(Request::Classic(ClassicRequest::FenceOpen))? {
             Reply::FenceOpen(open) => Ok(open),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// How long this node still has to wait for the guards of the absent nodes.
+    pub fn guard_waits(&mut self) -> Result<Vec<GuardWait>, Error> {
+        match self.request(Request::Classic(ClassicRequest::GuardWaits))? {
+            Reply::GuardWaits(waits) => Ok(waits),
             _ => Err(Error::Unexpected),
         }
     }

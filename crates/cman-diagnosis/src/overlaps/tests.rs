@@ -75,7 +75,12 @@ fn merge_after(agent: &'static str, taken_over_at: u64) -> Return {
     Return {
         epoch: Epoch(7),
         contact: contact(),
-        last_fencing: Some(FenceRecord { at: NOON, agent: agent.into(), fenced: true }),
+        last_fencing: Some(FenceRecord {
+            seen_in: Epoch(5),
+            at: NOON,
+            agent: agent.into(),
+            fenced: true,
+        }),
         has_outlived_fencing: true,
         grants: vec![grant],
         conflicts: Vec::new(),

@@ -15,7 +15,7 @@ use crate::{
         ChangeReason, ConfigEvent, FencingChange, FencingEvent, LinkEvent, NodeChange, NodeEvent,
         OtherConfig, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent,
     },
-    fencing::{FencingStatus, GuardState, NodeFencing, Standing},
+    fencing::{FencingStatus, GuardState, GuardWait, NodeFencing, Standing},
     group::ListedGroup,
     hello::{Session, Ticket},
     nodes::{Fenced, NodeState, PathKind},
@@ -119,6 +119,7 @@ fn classic() -> Vec<ClassicRequest> {
         ClassicRequest::FenceGuard { node: id(300), within_ms: 7000 },
         ClassicRequest::FenceOpen,
         ClassicRequest::FenceState,
+        ClassicRequest::GuardWaits,
         ClassicRequest::FenceDone { node: id(300), at: 1, period: 2, agent: "ab".into() },
         ClassicRequest::FenceLifted { node: id(300) },
         ClassicRequest::FenceChecked { node: id(300), problem: "ab".into() },
@@ -249,6 +250,7 @@ fn replies() -> Vec<Reply> {
     vec![
         Reply::Device(DeviceStatus { name: b"/dev/sdq".to_vec(), alive: true, votes: 3 }),
         Reply::FenceState(fencing_status()),
+        Reply::GuardWaits(vec![GuardWait { node: fencing_status().node, period: 4, left_ms: 900 }]),
         Reply::FenceOpen(vec![OpenFencing {
             node: id(300),
             state: FencingState::Failed,

@@ -6,7 +6,7 @@
 
 use cman_replicated::{
     FenceProgress, FenceRecord,
-    fencing::{FencingStatus, Presence},
+    fencing::{FencingStatus, GuardWait, Presence},
 };
 use cman_types::{Epoch, Incarnation, Instant, MemberId, NodeId, View, witness::Question};
 use core::{net::SocketAddr, time::Duration};
@@ -102,6 +102,8 @@ pub struct DeviceStatus {
 pub struct Status {
     /// The facts from which a fence service decides whom to fence.
     pub fencing: FencingStatus,
+    /// The waits for the guards of the absent nodes.
+    pub guard_waits: Vec<GuardWait>,
     /// The node ids of machines that were replaced or removed, but may still be writing to shared
     /// storage (FR-16).
     pub former_machines: Vec<NodeId>,

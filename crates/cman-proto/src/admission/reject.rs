@@ -154,7 +154,12 @@ impl Engine {
     #[must_use]
     pub fn is_overruled(&self, now: Instant) -> bool {
         let conflicts = &self.admission.config_conflicts;
-        conflicts.overrule(now, self.config_rank(), self.is_quorate(now), self.hello_window())
+        let has_confirmed = |config| {
+            let mut confirmed = self.ballots.pending.iter();
+            confirmed.any(|pending| pending.propose.configuration == Some(config))
+        };
+        let is_quorate = self.is_quorate(now);
+        conflicts.overrule(now, self.config_rank(), is_quorate, self.hello_window(), has_confirmed)
             || self.yields_to_other_version(now)
     }
 

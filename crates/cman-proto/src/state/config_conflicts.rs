@@ -87,20 +87,24 @@ impl ConfigConflicts {
     }
 
     /// Whether this node has to give way to a node whose configuration ranks higher. If this node
-    /// has quorum, it gives way only to another node with quorum.
+    /// has quorum, it gives way only to another node with quorum, and not to a configuration of
+    /// which it `has_confirmed` the switch. It counts by the votes of both then, so the other side
+    /// cannot get a new lease without a majority by the count of this one (R-144, CF-05).
     pub(crate) fn overrule(
         &self,
         now: Instant,
         own: ConfigRank,
         is_quorate: bool,
         window: Duration,
+        has_confirmed: impl Fn(ConfigId) -> bool,
     ) -> bool {
         // A node with quorum gives way by not renewing its lease. Without multicast, the other
         // side's hellos arrive more than two windows apart, and a renewal in each gap would keep
         // the quorum alive for ever.
         let lifetime = if is_quorate { window * 3 } else { window * 2 };
         self.0.iter().any(|((_, rank), hello)| {
-            *rank > own && (hello.quorate || !is_quorate) && now.since(hello.at) <= lifetime
+            let is_rival = !is_quorate || (hello.quorate && !has_confirmed(rank.id));
+            *rank > own && is_rival && now.since(hello.at) <= lifetime
         })
     }
 
@@ -220,8 +224,8 @@ mod tests {
         // The next hello by unicast comes after 12 heartbeats, and three windows are 15.
         let heartbeat = WINDOW / 5;
         let is_quorate = true;
-        assert!(conflicts.overrule(start + heartbeat * 13, OWN, is_quorate, WINDOW));
-        assert!(!conflicts.overrule(start + heartbeat * 16, OWN, is_quorate, WINDOW));
+        assert!(conflicts.overrule(start + heartbeat * 13, OWN, is_quorate, WINDOW, |_| false));
+        assert!(!conflicts.overrule(start + heartbeat * 16, OWN, is_quorate, WINDOW, |_| false));
     }
 
     #[test]

@@ -101,11 +101,11 @@ impl RejoinBackoff {
 
         if let Some(admitted_at) = record.admitted_at.take() {
             let time_as_member = now.since(admitted_at);
-            if time_as_member > FORGIVEN_AFTER {
-                record.strikes = 0;
-            }
+            // With a long token timeout, a loss can be soon even after the time of forgiveness.
             if time_as_member < lost_soon {
                 record.strikes += 1;
+            } else if time_as_member > FORGIVEN_AFTER {
+                record.strikes = 0;
             }
         }
 

@@ -38,6 +38,7 @@ pub(crate) fn config() -> NodeConfig {
         addresses,
         votes_only: Default::default(),
         needs_quick_views: true,
+        has_tie_breaker: true,
         fenceable: Default::default(),
         unfencing: Default::default(),
         names: [(NodeId::MIN, "n1".to_owned())].into_iter().collect(),

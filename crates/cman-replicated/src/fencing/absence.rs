@@ -9,7 +9,7 @@
 
 use super::GuardPromise;
 use bytes::Bytes;
-use cman_types::{MemberId, NodeId, limits::NODES_MAX};
+use cman_types::{Epoch, MemberId, NodeId, limits::NODES_MAX};
 use cman_wire::{choice, field::Item, record};
 use core::cmp::Ordering;
 
@@ -19,6 +19,8 @@ use core::cmp::Ordering;
 pub(crate) struct Absence {
     /// The last period in which the node was a member; 0 if no member has seen it (FR-01).
     pub(crate) period: u64,
+    /// The last view in which the node is known to have been a member.
+    pub(crate) seen_in: Epoch,
     /// The run of the node's daemon that was a member in that period, if it is known.
     pub(crate) last: Option<MemberId>,
     pub(crate) state: AbsentState,
@@ -34,6 +36,7 @@ pub(crate) struct Absence {
 
 record!(Absence {
     period: u64,
+    seen_in: Epoch,
     last: Option<MemberId>,
     state: AbsentState,
     guard: Option<GuardPromise>,
@@ -51,6 +54,7 @@ impl Absence {
     pub(crate) const fn lost(period: u64) -> Self {
         Self {
             period,
+            seen_in: Epoch(period),
             last: None,
             state: AbsentState::MUST_BE_FENCED,
             guard: None,
@@ -105,16 +109,39 @@ impl Absence {
         match self.period.cmp(&other.period) {
             Ordering::Less => other,
             Ordering::Greater => self,
-            Ordering::Equal => Self {
-                state: self.state.max(other.state),
-                // If the reports differ, the guard may have withdrawn its promise.
-                guard: if self.guard == other.guard { self.guard } else { None },
-                failure: self.failure.max(other.failure),
-                // If either member has the node as lost, the fencing has to be finished.
-                is_optional: self.is_optional && other.is_optional,
-                ..self
-            },
+            Ordering::Equal => {
+                let state = self.state.max(other.state);
+                let promises = [(self.seen_in, self.guard), (other.seen_in, other.guard)];
+                Self {
+                    seen_in: self.seen_in.max(other.seen_in),
+                    guard: valid_promise(&state, promises),
+                    state,
+                    failure: self.failure.max(other.failure),
+                    // If either member has the node as lost, the fencing has to be finished.
+                    is_optional: self.is_optional && other.is_optional,
+                    ..self
+                }
+            }
         }
+    }
+}
+
+/// Which of two reports about the guard of an absent node counts (FR-05). Each comes with the last
+/// view in which its reporter saw the node. Doubt never shortens a wait.
+pub(super) fn valid_promise(
+    state: &AbsentState,
+    [(one_view, one), (other_view, other)]: [(Epoch, Option<GuardPromise>); 2],
+) -> Option<GuardPromise> {
+    let longer = one.max(other);
+    match one_view.cmp(&other_view) {
+        // The promise of a fenced node only says how long to wait for it again (FR-14).
+        _ if *state == AbsentState::Fenced => longer,
+        // The reporter that stayed longer has seen every change that the other one has.
+        Ordering::Less => other,
+        Ordering::Greater => one,
+        // The guard may have withdrawn its promise.
+        Ordering::Equal if one.is_none() || other.is_none() => None,
+        Ordering::Equal => longer,
     }
 }
 
@@ -167,3 +194,28 @@ pub enum FenceProgress {
 }
 
 choice!(FenceProgress { 0 = Requested, 1 = Failed { by, problem }, 2 = Running { by } });
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHORT: Option<GuardPromise> = Some(GuardPromise { within_ms: 7000, settings: Some(2) });
+    const LONG: Option<GuardPromise> = Some(GuardPromise { within_ms: 9000, settings: Some(1) });
+
+    #[test]
+    fn the_later_report_of_a_promise_counts_and_doubt_lengthens_the_wait() {
+        let lost = AbsentState::MUST_BE_FENCED;
+        for (state, one, other, expected) in [
+            (&lost, (1, LONG), (2, SHORT), SHORT),
+            (&lost, (1, None), (2, SHORT), SHORT),
+            (&lost, (1, LONG), (2, None), None),
+            (&lost, (1, LONG), (1, SHORT), LONG),
+            (&lost, (1, LONG), (1, None), None),
+            (&AbsentState::Fenced, (1, LONG), (2, None), LONG),
+        ] {
+            let [one, other] = [one, other].map(|(view, promise)| (Epoch(view), promise));
+            assert_eq!(valid_promise(state, [one, other]), expected, "{one:?} {other:?}");
+            assert_eq!(valid_promise(state, [other, one]), expected, "{other:?} {one:?}");
+        }
+    }
+}

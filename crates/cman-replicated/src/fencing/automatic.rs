@@ -23,8 +23,7 @@
 mod forecast;
 
 use super::{Decision, FencingStatus, NodeFencing, Standing};
-use cman_quorum::ResetWait;
-use cman_types::{Epoch, Instant, NodeId};
+use cman_types::{Instant, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -194,8 +193,6 @@ pub struct Automatic {
     last_join_at: Instant,
     quorum: Quorum,
     losses: BTreeMap<NodeId, Loss>,
-    /// Measures the time that the guards of the absent nodes have had so far.
-    reset_wait: ResetWait,
 }
 
 impl Automatic {
@@ -209,24 +206,13 @@ impl Automatic {
             last_join_at: Instant::ZERO,
             quorum: Quorum::NotYet,
             losses: BTreeMap::new(),
-            reset_wait: ResetWait::default(),
         }
-    }
-
-    /// Returns the measurement of the time that the guards of the absent nodes have had so far.
-    ///
-    /// An attempt continues this measurement instead of starting its own. So the time that a guard
-    /// needs overlaps the delays and the other fence methods, and is not added to them (FR-09).
-    #[must_use]
-    pub fn reset_wait(&self) -> ResetWait {
-        self.reset_wait.clone()
     }
 
     /// Decides what to do now. Call it after each event, and several times in a second while
     /// [`Self::is_busy`].
     pub fn decide(&mut self, now: Instant, status: &FencingStatus) -> Vec<Action> {
         self.quorum = self.quorum.next(now, status.quorate);
-        self.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
         // While the members are still merging their states, the list of lost nodes is not final.
         if !status.is_synced {
             return Vec::new();

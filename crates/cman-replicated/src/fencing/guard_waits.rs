@@ -1,4 +1,5 @@
-//! Waits for the guards of absent nodes again after this node's quorum was interrupted (FR-14).
+//! Measures the time that the guards of absent nodes have had (FR-09), and waits for them again
+//! after this node's quorum was interrupted (FR-14).
 //!
 //! A *guard* stops the programs of its node within a promised time after that node has lost quorum.
 //! It usually leaves the machine running. Suppose that n2 was fenced in this way, and that n1 then
@@ -8,7 +9,7 @@
 //!
 //! In this file, a node is *off* if the shared state says that it was fenced or has left cleanly.
 
-use super::{Absence, AbsentState, state_machine::SharedState};
+use super::{Absence, AbsentState, GuardPromise, state_machine::SharedState};
 use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -89,12 +90,15 @@ impl GuardWaits {
             return None;
         }
 
-        // The promised time runs only while this node has quorum and the other one is absent.
-        let guard = absence.guard?;
+        self.end_of_promise(node, absence.guard?).filter(|end| self.now < *end)
+    }
+
+    /// When the guard of an absent node has certainly acted, provided that this node keeps its
+    /// quorum until then. The promised time runs only while this node has quorum without the other.
+    pub(super) fn end_of_promise(&self, node: NodeId, guard: GuardPromise) -> Option<Instant> {
         let absent_since = self.member_until.get(&node).copied().unwrap_or_default();
         let since = self.quorate_since?.max(absent_since);
-        let end = since + Duration::from_millis(guard.within_ms.into());
-        if self.now < end { Some(end) } else { None }
+        Some(since + Duration::from_millis(guard.within_ms.into()))
     }
 
     /// Whether this node has had quorum ever since `node` was last a member or lost.

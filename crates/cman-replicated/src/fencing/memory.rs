@@ -13,11 +13,15 @@
 //! 3. With quorum, the members decide how far their records are certainly up to date.
 //!    [`SharedState::apply_trust`] then applies or erases whatever would avoid a fencing.
 
+mod format_1;
 #[cfg(test)]
 mod stored_tests;
 
+pub use format_1::upgrade_memory;
+
 use super::{
     Absence, AbsentState, FenceRecord, GuardPromise,
+    absence::valid_promise,
     state_machine::{SharedState, merge},
     trust::Trust,
     writers::Writers,
@@ -41,6 +45,10 @@ pub(crate) struct Memory {
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     /// The locks under which each machine may be writing to shared storage.
     pub(super) writers: Writers,
+    /// The id of the *streak*. The *witness*, a tie-breaker outside the cluster, begins a new
+    /// streak whenever it starts to vote for a further node. So if the id is the same after a
+    /// reboot, no absent node has had its vote, and the memory is still up to date (FR-19).
+    pub(super) streak: Option<u64>,
 }
 
 record!(Memory {
@@ -48,6 +56,7 @@ record!(Memory {
     is_complete: bool,
     nodes: BTreeMap<NodeId, NodeRecord>,
     writers: Writers,
+    streak: Option<u64>,
 });
 
 impl Memory {
@@ -55,31 +64,7 @@ impl Memory {
     pub(super) fn nodes_off(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, record)| record.is_off()).map(|(node, _)| *node)
     }
-
-    /// Adds the id of the *streak*. The *witness*, a tie-breaker outside the cluster, begins a new
-    /// streak whenever it starts to vote for a further node. So if the id is the same after a
-    /// reboot, no absent node has had its vote, and the memory is still up to date (FR-19).
-    ///
-    /// The file has no field for it. So the streak is disguised as the last fencing in the record
-    /// that a node stores about itself, which is otherwise always empty.
-    pub(super) fn with_streak(mut self, me: NodeId, streak: Option<u64>) -> Self {
-        if let Some(own) = self.nodes.get_mut(&me) {
-            own.last_fencing =
-                streak.map(|id| FenceRecord { at: id, agent: STREAK_LABEL.into(), fenced: false });
-        }
-        self
-    }
-
-    /// Removes and returns the streak that [`Self::with_streak`] has added.
-    pub(super) fn take_streak(&mut self, me: NodeId) -> Option<u64> {
-        let own = self.nodes.get_mut(&me)?;
-        let disguised = own.last_fencing.take_if(|fencing| fencing.agent == STREAK_LABEL)?;
-        Some(disguised.at)
-    }
 }
-
-/// The name of the agent in a [`FenceRecord`] that really holds a streak.
-const STREAK_LABEL: &str = "witness streak";
 
 /// The machine that has written a stored memory; `None` if the memory cannot be read.
 #[must_use]
@@ -93,6 +78,8 @@ pub(crate) struct NodeRecord {
     /// The last *period* in which the node was a member. That is a number which is greater each
     /// time that the node has rejoined.
     pub(super) period: u64,
+    /// The last view in which the node is known to have been a member.
+    pub(super) seen_in: Epoch,
     /// The run of the node's daemon that was a member in that period.
     last: Option<MemberId>,
     state: AbsentState,
@@ -104,6 +91,7 @@ pub(crate) struct NodeRecord {
 
 record!(NodeRecord {
     period: u64,
+    seen_in: Epoch,
     last: Option<MemberId>,
     state: AbsentState,
     guard: Option<GuardPromise>,
@@ -120,6 +108,7 @@ impl NodeRecord {
     /// Stands in for a node about which nothing is stored.
     const NEVER_SEEN: Self = Self {
         period: 0,
+        seen_in: Epoch(0),
         last: None,
         state: AbsentState::MUST_BE_FENCED,
         guard: None,
@@ -135,13 +124,19 @@ impl NodeRecord {
         match self.period.cmp(&other.period) {
             Ordering::Less => other,
             Ordering::Greater => self,
-            Ordering::Equal => Self {
-                period: self.period,
-                last: self.last.or(other.last),
-                state: self.state.max(other.state),
-                guard: if self.guard == other.guard { self.guard } else { None },
-                last_fencing: self.last_fencing.max(other.last_fencing),
-            },
+            Ordering::Equal => {
+                let state = self.state.max(other.state);
+                let promises = [(self.seen_in, self.guard), (other.seen_in, other.guard)];
+                let fencings = self.last_fencing.into_iter().chain(other.last_fencing);
+                Self {
+                    period: self.period,
+                    seen_in: self.seen_in.max(other.seen_in),
+                    last: self.last.or(other.last),
+                    guard: valid_promise(&state, promises),
+                    state,
+                    last_fencing: fencings.reduce(FenceRecord::or_newer),
+                }
+            }
         }
     }
 }
@@ -180,6 +175,7 @@ impl SharedState {
             // running when it was last seen, so it is stored as lost.
             let record = NodeRecord {
                 period: self.period_of(node),
+                seen_in: self.seen_in(node),
                 last: Some(member),
                 state: AbsentState::MUST_BE_FENCED,
                 guard: self.live.present.get(&node).and_then(|presence| presence.guard),
@@ -204,6 +200,7 @@ impl SharedState {
 
         NodeRecord {
             period: absence.period,
+            seen_in: absence.seen_in.max(stored.seen_in),
             last: absence.last.or(stored.last),
             state,
             guard: if was_seen { absence.guard } else { stored.guard },
@@ -259,11 +256,10 @@ impl SharedState {
             if absence.period < record.period {
                 *absence = Absence::lost(record.period);
             }
-            // If the two differ, it is unknown which is newer: one of the members may have seen the
-            // guard withdraw or change its promise. Relying on no promise is always safe.
-            if absence.guard != record.guard {
-                absence.guard = None;
-            }
+            // One of the members may have seen the guard withdraw or change its promise.
+            let promises = [(absence.seen_in, absence.guard), (record.seen_in, record.guard)];
+            absence.guard = valid_promise(&absence.state, promises);
+            absence.seen_in = absence.seen_in.max(record.seen_in);
         }
     }
 
@@ -293,11 +289,14 @@ impl SharedState {
 
         // Suppose that n1 was cut off while n3 returned and worked with n2, and that n2 has since
         // lost its memory. Then no member knows of that return. So even the nodes that the running
-        // daemons have as off must be fenced again.
+        // daemons have as off must be fenced again, and a guard may have withdrawn its promise.
         if trust == Trust::Nothing && !self.stored.incomplete_members.is_empty() {
-            for absence in self.live.absent.values_mut().filter(|absence| absence.is_off()) {
-                absence.state = AbsentState::MUST_BE_FENCED;
-                absence.is_optional = false;
+            for absence in self.live.absent.values_mut() {
+                absence.guard = None;
+                if absence.is_off() {
+                    absence.state = AbsentState::MUST_BE_FENCED;
+                    absence.is_optional = false;
+                }
             }
         }
 
@@ -338,18 +337,42 @@ impl SharedState {
         // the live state, because that may come from a report which is newer than the record.
         let may_replace = self.live.absent.get(&node).is_none_or(Absence::is_lost_and_unclaimed);
         if may_replace && record.is_off() {
+            let is_fenced = record.state == AbsentState::Fenced;
             let absence = self.absence_or_lost(node);
             absence.state = record.state;
             absence.last = record.last;
-            absence.guard = record.guard;
+            absence.guard = if is_fenced { record.guard.max(absence.guard) } else { record.guard };
             self.restore_last_fencing(node, record.last_fencing);
         }
 
         // If no running daemon has seen the node, only the record has the promise of its guard.
+        // A fenced node keeps the promise on which its fencing has relied (FR-14).
         if let Some(absence) = self.live.absent.get_mut(&node)
             && absence.last.is_none()
+            && absence.state != AbsentState::Fenced
         {
             absence.guard = record.guard;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The member that has lost its memory may be the only one that saw a withdrawal (FR-19).
+    #[test]
+    fn no_promise_counts_if_a_lost_memory_leaves_nothing_to_trust() {
+        let [forgetful, absent] = [2, 3].map(|id| NodeId::new(id).unwrap());
+        let guard = Some(GuardPromise { within_ms: 7000, settings: None });
+
+        for (trust, expected) in [(Trust::Nothing, None), (Trust::Guards, guard)] {
+            let mut state = SharedState::default();
+            state.live.absent.insert(absent, Absence { guard, ..Absence::lost(1) });
+            state.stored.incomplete_members.insert(forgetful);
+
+            state.apply_trust(trust);
+            assert_eq!(state.live.absent[&absent].guard, expected);
         }
     }
 }

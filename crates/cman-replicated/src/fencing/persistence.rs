@@ -149,7 +149,7 @@ impl ReplicatedState {
 
         // The file also contains the *streak*, a value from the log of the tie-breaking witness. If
         // the witness still reports the same streak, it has not voted for an absent node since.
-        let streak = memory.take_streak(self.fencing.me);
+        let streak = memory.streak;
         self.persistence.evidence = Evidence::restored(&memory, streak);
         self.fencing.state.merge_memories(vec![(self.fencing.me, memory)]);
     }
@@ -167,6 +167,8 @@ impl ReplicatedState {
             is_complete: self.persistence.evidence.is_complete,
             nodes: self.fencing.state.node_records(),
             writers: self.fencing.state.writers.clone(),
+            // Only this node's own file needs it.
+            streak: None,
         }
     }
 
@@ -248,7 +250,7 @@ impl ReplicatedState {
         let memory = self.memory();
         let streak = self.persistence.evidence.streak_to_store(&memory);
         let mut content = Vec::new();
-        memory.with_streak(self.fencing.me, streak).write(&mut content);
+        Memory { streak, ..memory }.write(&mut content);
 
         let persistence = &mut self.persistence;
         if content != persistence.content {

@@ -49,7 +49,8 @@ choice!(Mark { 0 = Fenced, 1 = Survived });
 
 /// The promise of a node's *guard*, a local program that stops the node's work when quorum is lost,
 /// with a watchdog to back it up. The others can then fence the node just by waiting (FR-09).
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+/// Of two promises, the one with the longer time is the greater.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct GuardPromise {
     /// The work stops at most this long after the node's quorum lease has expired.
     pub within_ms: u32,

@@ -9,11 +9,13 @@
 //! [`ReplicatedState::fencing_of`] adds the waits that only this node knows about.
 
 use super::{
-    AbsentState, FenceProgress, FenceRecord, GuardPromise, NodeFencing, Presence, Snapshot,
-    Standing,
+    AbsentState, FenceProgress, FenceRecord, GuardPromise, GuardWait, NodeFencing, Presence,
+    Snapshot, Standing,
 };
 use crate::ReplicatedState;
-use cman_types::{NodeId, lock::LockName};
+use cman_types::{Instant, NodeId, lock::LockName};
+
+const NANOS_PER_MILLI: u128 = 1_000_000;
 
 impl ReplicatedState {
     const fn live_fencing(&self) -> &Snapshot {
@@ -48,6 +50,26 @@ impl ReplicatedState {
         } else {
             self.fencing.state.stored.trusted_guard(node)
         }
+    }
+
+    /// How long this node still has to wait for the guard of an absent node (FR-09). `None` if the
+    /// guard has promised nothing. `is_quorate` says whether this node has quorum at `now`.
+    #[must_use]
+    pub fn guard_wait(&self, now: Instant, is_quorate: bool, node: NodeId) -> Option<GuardWait> {
+        let state = &self.fencing.state;
+        if state.member(node).is_some() {
+            return None;
+        }
+        let guard = self.guard_of(node)?;
+
+        // During a sync, another member may yet bring a longer promise or a later period.
+        let left_ms = match self.fencing.guard_waits.end_of_promise(node, guard) {
+            Some(end) if is_quorate && !self.is_syncing() => {
+                end.since(now).as_nanos().div_ceil(NANOS_PER_MILLI).try_into().ok()?
+            }
+            _ => guard.within_ms,
+        };
+        Some(GuardWait { node, period: state.period_of(node), left_ms })
     }
 
     /// The locks under which absent machines may still be writing to shared storage (FR-16).

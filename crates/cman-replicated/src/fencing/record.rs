@@ -5,13 +5,17 @@
 
 use super::AGENT_MAX;
 use bytes::Bytes;
-use cman_types::limits::NODES_MAX;
+use cman_ipc::fencing::GUARD_AGENT;
+use cman_types::{Epoch, limits::NODES_MAX};
 use cman_wire::{field::Item, record};
 use core::cmp::Ordering;
 
 /// The last fencing of a node.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FenceRecord {
+    /// The last view in which the node was a member before this fencing. It orders the fencings of
+    /// a node without any clock.
+    pub seen_in: Epoch,
     /// The time in seconds since 1970, by the clock of the program that reported the fencing.
     pub at: u64,
     /// The name of the fence agent.
@@ -22,7 +26,7 @@ pub struct FenceRecord {
     pub fenced: bool,
 }
 
-record!(FenceRecord { at: u64, agent: Bytes, fenced: bool }, |record| {
+record!(FenceRecord { seen_in: Epoch, at: u64, agent: Bytes, fenced: bool }, |record| {
     record.agent.len() <= AGENT_MAX
 });
 
@@ -32,10 +36,18 @@ impl Item<'_> for FenceRecord {
 }
 
 impl FenceRecord {
-    /// Returns the newer of two records of the same node. The name of the agent breaks a tie, so
-    /// that all members pick the same record (FR-05).
+    /// Whether the node's *guard* has stopped its work, which may leave the machine running.
+    pub(crate) fn is_by_guard(&self) -> bool {
+        self.agent == GUARD_AGENT
+    }
+
+    /// Returns the newer of two records of the same node (FR-05). If both are about the same loss,
+    /// that of a guard wins, because it causes the longer wait (FR-14). The time and the agent only
+    /// make all members pick the same one among records with the same effect.
     pub(crate) fn or_newer(self, other: Self) -> Self {
-        match (self.at, &self.agent).cmp(&(other.at, &other.agent)) {
+        let order =
+            |record: &Self| (record.seen_in, record.is_by_guard(), record.at, record.agent.clone());
+        match order(&self).cmp(&order(&other)) {
             Ordering::Less => other,
             Ordering::Greater => self,
             // Both describe the same fencing, but only one side may have seen the node fail again.
@@ -48,13 +60,13 @@ impl FenceRecord {
 mod tests {
     use super::*;
 
-    /// Every combination of two times, two agents and both values of the flag.
+    /// The wall clock has gone back between the two views.
     fn all_records() -> Vec<FenceRecord> {
         let mut records = Vec::new();
-        for at in [1, 2] {
-            for agent in ["a", "b"] {
+        for (seen_in, at) in [(Epoch(1), 2), (Epoch(1), 3), (Epoch(2), 1)] {
+            for agent in [GUARD_AGENT, "power"] {
                 for fenced in [true, false] {
-                    records.push(FenceRecord { at, agent: agent.into(), fenced });
+                    records.push(FenceRecord { seen_in, at, agent: agent.into(), fenced });
                 }
             }
         }
@@ -72,7 +84,8 @@ mod tests {
         for a in &records {
             for b in &records {
                 let winner = newer(a, b);
-                assert_eq!((winner.at, &winner.agent), (a.at, &a.agent).max((b.at, &b.agent)));
+                let effect = |record: &FenceRecord| (record.seen_in, record.is_by_guard());
+                assert_eq!(effect(&winner), effect(a).max(effect(b)));
                 assert_eq!(winner, newer(b, a));
 
                 for c in &records {
@@ -84,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_fencing_no_longer_applies_if_either_record_says_so() {
-        let applies = FenceRecord { at: 1, agent: "a".into(), fenced: true };
+        let applies = FenceRecord { seen_in: Epoch(1), at: 1, agent: "a".into(), fenced: true };
         let outdated = FenceRecord { fenced: false, ..applies.clone() };
 
         assert!(!newer(&applies, &outdated).fenced);

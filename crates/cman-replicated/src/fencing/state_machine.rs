@@ -22,8 +22,7 @@ use super::{
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
-use cman_ipc::fencing::GUARD_AGENT;
-use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
+use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
@@ -54,6 +53,8 @@ pub(super) struct SharedState {
     pub(super) members: BTreeMap<NodeId, MemberId>,
     /// The present period, which is named by the number of the last view that nodes joined.
     period: u64,
+    /// The number of the present view.
+    epoch: Epoch,
     /// The state on which the cluster acts.
     pub(super) live: Snapshot,
     /// What the disks of the members contain about absent nodes. It may be out of date.
@@ -78,6 +79,16 @@ impl SharedState {
         }
     }
 
+    /// The last view in which a node is known to have been a member.
+    pub(super) fn seen_in(&self, node: NodeId) -> Epoch {
+        if self.members.contains_key(&node) {
+            return self.epoch;
+        }
+        let live = self.live.absent.get(&node).map(|absence| absence.seen_in);
+        let stored = self.stored.nodes.get(&node).map(|record| record.seen_in);
+        live.max(stored).unwrap_or_default()
+    }
+
     pub(super) fn mark_of(&self, node: NodeId) -> Option<Mark> {
         self.live.present.get(&node)?.mark
     }
@@ -85,7 +96,7 @@ impl SharedState {
     /// Whether a node was last fenced by its *guard*, a local program that stops the node's work
     /// when it loses quorum. Such a fencing may leave the machine running.
     pub(super) fn is_fenced_by_guard(&self, node: NodeId) -> bool {
-        self.live.records.get(&node).is_some_and(|record| record.agent == GUARD_AGENT)
+        self.live.records.get(&node).is_some_and(FenceRecord::is_by_guard)
     }
 
     /// Handles a new view. `is_merge` tells whether nodes have joined, so that a sync follows.
@@ -98,6 +109,7 @@ impl SharedState {
         }
 
         // The new period begins only now, because the nodes that went down keep the old one.
+        self.epoch = info.view.id.epoch;
         let is_first_view = previous_members.is_empty();
         if is_merge || is_first_view {
             self.period = info.view.id.epoch.0;
@@ -142,6 +154,7 @@ impl SharedState {
             record.fenced = state == AbsentState::Fenced;
         }
         let absence = Absence {
+            seen_in: self.epoch,
             last: Some(gone),
             state,
             guard: presence.guard,
@@ -263,7 +276,8 @@ impl SharedState {
     pub(super) fn absence_or_lost(&mut self, node: NodeId) -> &mut Absence {
         let period = self.period_of(node);
         let guard = self.stored.trusted_guard(node);
-        self.live.absent.entry(node).or_insert_with(|| Absence { guard, ..Absence::lost(period) })
+        let lost = Absence { seen_in: self.seen_in(node), guard, ..Absence::lost(period) };
+        self.live.absent.entry(node).or_insert(lost)
     }
 
     /// Applies the operator's confirmation that the machines with this node id are off. It does not
@@ -279,10 +293,19 @@ impl SharedState {
         if !self.live.records.contains_key(&node) && self.live.records.len() >= NODES_MAX {
             return;
         }
-        self.live.records.insert(node, FenceRecord { at, agent, fenced: true });
 
-        // A report about an earlier period does not show that the node is off now.
-        if period == Some(self.period_of(node)) {
+        // A report about an earlier period does not show that the node is off now, and must not
+        // hide a later fencing either.
+        let is_current = period == Some(self.period_of(node));
+        let mut seen_in = self.seen_in(node);
+        if !is_current {
+            seen_in = seen_in.min(Epoch(period.unwrap_or_default()));
+        }
+        if is_current || self.live.records.get(&node).is_none_or(|last| last.seen_in <= seen_in) {
+            self.live.records.insert(node, FenceRecord { seen_in, at, agent, fenced: true });
+        }
+
+        if is_current {
             // Only one of these two changes lasts. For a member, `normalize` drops the absence. For
             // an absent node, `update_member` does nothing.
             self.absence_or_lost(node).state = AbsentState::Fenced;

@@ -88,6 +88,8 @@ impl LockRules {
 pub(crate) struct FencingFacts {
     /// The absent nodes that are not known to be off.
     pub(crate) unfenced: NodeSet,
+    /// Whether any node is lost, even one that only votes.
+    pub(crate) has_lost_node: bool,
     /// The absent machines whose last report says that they hold the lock of a fenced unit, each
     /// with that lock. This knowledge only adds to the waits, and never shortens them (FR-16).
     pub(crate) writers: Vec<(NodeId, LockName)>,

@@ -32,6 +32,10 @@ pub(crate) struct TokenFloor {
     is_coordinator: bool,
     /// Whether the members have a node in common with every earlier quorum.
     pub(crate) is_majority: bool,
+    /// Whether nodes can have quorum without being such a majority.
+    pub(crate) has_tie_breaker: bool,
+    /// Whether this daemon has set a floor before.
+    has_been_exclusive: bool,
     /// Whether this node can be sure that no other partition can grant locks.
     is_exclusive: bool,
     /// The lowest epoch whose tokens are above all those that absent nodes may have granted.
@@ -59,7 +63,12 @@ impl TokenFloor {
 
         let Some((read_at, seconds)) = self.clock else { return };
         let clock = Epoch(seconds + now.since(read_at).as_secs());
-        self.floor = if self.has_all(working) {
+        // A sole survivor runs ahead of the clock, and needs no working disk. So after a start, its
+        // epoch may be known to nobody.
+        let is_first = !core::mem::replace(&mut self.has_been_exclusive, true);
+        self.floor = if is_first && self.has_tie_breaker {
+            clock.plus(MARGIN_SECONDS)
+        } else if self.has_all(working) {
             // Every node that can have granted a lock is here, and has contributed its epoch.
             Epoch(0)
         } else if self.is_majority {
@@ -102,6 +111,21 @@ impl TokenFloor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_quorum_of_a_pair_skips_the_epochs_that_a_survivor_may_not_have_stored() {
+        let pair: NodeSet = (1..=2).filter_map(NodeId::new).collect();
+        let mut floor =
+            TokenFloor { members: pair.clone(), has_tie_breaker: true, ..TokenFloor::default() };
+        floor.set_clock(Instant::ZERO, 1000);
+
+        floor.set_exclusive(Instant::ZERO, true, &pair);
+        assert_eq!(floor.floor, Epoch(1060));
+
+        floor.set_exclusive(Instant::ZERO, false, &pair);
+        floor.set_exclusive(Instant::ZERO, true, &pair);
+        assert_eq!(floor.floor, Epoch(0));
+    }
 
     #[test]
     fn grants_wait_for_the_clock_only_if_a_node_is_absent_and_the_wait_is_short() {

@@ -25,11 +25,12 @@ fn barrier_name(name: &[u8]) -> BarrierName {
 
 fn sample_snapshots() -> Snapshots {
     let coordinator = MemberId { node: node(1), incarnation: Incarnation(2), salt: Salt([3; 16]) };
-    let record = FenceRecord { at: 1, agent: "ab".into(), fenced: true };
+    let record = FenceRecord { seen_in: Epoch(4), at: 1, agent: "ab".into(), fenced: true };
     let absence = Absence {
         is_optional: true,
         failure: None,
         period: 4,
+        seen_in: Epoch(4),
         state: AbsentState::MUST_BE_FENCED,
         last: Some(coordinator),
         guard: GUARD,

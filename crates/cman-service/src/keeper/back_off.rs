@@ -13,7 +13,7 @@
 use super::{Action, Peers};
 use cman_ipc::forecast::RetryPause;
 use cman_reports::{HolderState, Reason};
-use cman_types::Instant;
+use cman_types::{Instant, NodeId};
 use core::time::Duration;
 
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -21,6 +21,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// A service that has been healthy for this long has recovered. A shorter time would prove little,
 /// because a load that has followed the service may take minutes to build up again.
 pub const RECOVERED_AFTER: Duration = Duration::from_secs(300);
+/// A node replaces its request in two steps, so it counts as gone only after this time without one.
+const GONE_AFTER: Duration = Duration::from_secs(1);
 /// The remaining pause is reported in steps of this size, because each report is a message to all
 /// nodes.
 const COUNTDOWN_STEP_SECONDS: u64 = 2;
@@ -35,6 +37,8 @@ pub(super) struct Failure {
     /// Whether the node will notice the end of the problem even while it does not run the service.
     /// That is so for a faulty interface, and for a failing readiness check.
     pub(super) is_visible_on_standby: bool,
+    /// Whether the service is stopped in order to restart it here, because it has no standby.
+    pub(super) is_restart: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,6 +80,22 @@ struct Pause {
     severity: Severity,
     /// The reason that this node reports for not competing for the lock.
     obstacle: Reason,
+    /// The last node on which the service has run well during this pause, and when that node last
+    /// had a request.
+    good_holder: Option<(NodeId, Instant)>,
+}
+
+impl Pause {
+    fn follow_good_holder(&mut self, now: Instant, peers: &Peers) {
+        let running_on = if peers.holder == Some(HolderState::Running) {
+            peers.holder_node
+        } else {
+            self.good_holder.map(|(node, _)| node)
+        };
+        if let Some(node) = running_on.filter(|node| peers.requesters.contains(*node)) {
+            self.good_holder = Some((node, now));
+        }
+    }
 }
 
 impl BackOff {
@@ -98,18 +118,28 @@ impl BackOff {
         self.last_failure_at.is_some_and(|failed_at| now < failed_at + RECOVERED_AFTER)
     }
 
+    /// Records a failure that doubles the pause, and returns the new length.
+    pub(super) fn lengthen(&mut self, now: Instant) -> Duration {
+        self.record_failure(now);
+        self.last_length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.last_length
+    }
+
+    /// Whether the time of the latest pause has passed, even if that pause was ended or skipped.
+    pub(super) fn is_pause_over(&self, now: Instant) -> bool {
+        self.last_failure_at.is_none_or(|failed_at| now >= failed_at + self.last_length)
+    }
+
     /// Begins the pause that follows a failure.
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
-        let Failure { problem, severity, had_run, is_visible_on_standby } = failure;
-        self.record_failure(now);
+        let Failure { problem, severity, had_run, is_visible_on_standby, .. } = failure;
         self.is_repair_unproven = !is_visible_on_standby || !had_run;
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
         self.failed_try = if had_run { None } else { Some(severity) };
 
-        let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        let length = self.lengthen(now);
         actions.push(Action::Log(format!("{problem}; backing off for {} s", length.as_secs())));
-        self.last_length = length;
 
         // The readiness check may pass again before the pause is over. So the reason must not say
         // that the node is not ready, but only that the check has failed.
@@ -118,7 +148,7 @@ impl BackOff {
             Reason::AwaitsReadiness => "its ready command has given no result".into(),
             _ => problem,
         };
-        self.pause = Some(Pause { ends_at: now + length, severity, obstacle });
+        self.pause = Some(Pause { ends_at: now + length, severity, obstacle, good_holder: None });
     }
 
     /// What is left of the pause, rounded up.
@@ -186,12 +216,15 @@ impl BackOff {
 
     /// Whether the state of the other nodes could end the pause, or let this node be tried again.
     pub(super) fn needs_peers(&self) -> bool {
-        self.has_been_tried()
-            || self.pause.as_ref().is_some_and(|pause| pause.severity != Severity::Ended)
+        self.has_been_tried() || self.pause.is_some()
     }
 
     /// Follows how the service is doing on the other nodes.
-    pub(super) fn on_peers(&mut self, peers: &Peers) {
+    pub(super) fn on_peers(&mut self, now: Instant, peers: &Peers) {
+        if let Some(pause) = &mut self.pause {
+            pause.follow_good_holder(now, peers);
+        }
+
         match &peers.holder {
             // The state is this node's own, and says nothing about the others.
             _ if peers.is_held_here => {}
@@ -206,9 +239,14 @@ impl BackOff {
                 self.failed_start = None;
             }
             // No node holds the service or would take it. If it could have carried on here, the
-            // pause ends, because a service that works badly is better than none.
+            // pause ends, because a service that works badly is better than none. So it does if the
+            // service is down only because a good holder is gone.
             None if !peers.has_candidate => {
-                self.pause.take_if(|pause| pause.severity != Severity::Ended);
+                self.pause.take_if(|pause| {
+                    let is_holder_gone =
+                        pause.good_holder.is_some_and(|(_, seen_at)| now >= seen_at + GONE_AFTER);
+                    pause.severity != Severity::Ended || is_holder_gone
+                });
             }
             _ => {}
         }

@@ -128,6 +128,7 @@ impl Service {
                 // its start has succeeded. That must not count as a failed start.
                 had_run: self.has_run_since_start() || is_unready,
                 is_visible_on_standby: self.network_problem.is_some() || is_unready,
+                is_restart: severity != Severity::Ended && self.successor == Successor::None,
             });
         }
     }
@@ -196,6 +197,18 @@ impl Service {
         }
     }
 
+    /// An interface or the readiness check works again. Its outage explains why checks have failed
+    /// meanwhile, so a holder without a standby must not restart the service for them. As with a
+    /// disk, they are discarded only once until a check has passed.
+    pub(super) fn on_node_sound_again(&mut self, now: Instant) {
+        if let Phase::Active(health) = &mut self.phase
+            && self.successor == Successor::None
+            && !health.checks.is_recovering
+        {
+            health.begin_recovery(now, &mut self.actions);
+        }
+    }
+
     /// A file system is no longer full or frozen. It explains why checks have failed meanwhile, so
     /// those failures are discarded.
     fn on_disks_writable(&mut self, now: Instant) {
@@ -226,7 +239,11 @@ impl Service {
             }
             Recovery::RestartHere => {
                 self.log("restarting here, because no healthier node is available");
-                self.back_off.record_failure(now);
+                if failure.is_restart {
+                    self.back_off.lengthen(now);
+                } else {
+                    self.back_off.record_failure(now);
+                }
             }
             Recovery::BackOff => {
                 self.back_off.begin(now, failure, &mut self.actions);
@@ -243,6 +260,9 @@ impl Service {
     fn recovery_from(&self, failure: &Failure, now: Instant) -> Recovery {
         let is_wanted_here = matches!(self.request, RequestState::Held { .. })
             && self.assignment.enabled_plan().is_some_and(|plan| plan.obstacle.is_none());
+        if is_wanted_here && failure.is_restart && self.successor == Successor::None {
+            return Recovery::RestartHere;
+        }
         // An impaired service was stopped for the very purpose of handing it over.
         if !is_wanted_here || failure.severity != Severity::Ended {
             return Recovery::BackOff;

@@ -360,7 +360,7 @@ impl Health {
         self.crashes = 0;
     }
 
-    /// Discards the failures and restarts the timeouts, as after a start. This is for when a disk
+    /// Discards the failures and restarts the timeouts, as after a start. This is for when a
     /// problem that explains the failures has gone away.
     pub(super) fn begin_recovery(&mut self, now: Instant, actions: &mut Vec<Action>) {
         if let Some(awaited) = &mut self.awaited_unit {

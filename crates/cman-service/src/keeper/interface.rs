@@ -18,7 +18,7 @@ use crate::{
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
 use cman_reports::{Content, DepartureNotice, HolderState};
-use cman_types::NodeId;
+use cman_types::{NodeId, NodeSet};
 use std::collections::BTreeSet;
 
 /// An event that concerns one service.
@@ -116,6 +116,10 @@ pub enum ProbeKind {
 pub struct Peers {
     /// The state on the node that holds the lock.
     pub holder: Option<HolderState>,
+    /// The node that holds the lock.
+    pub holder_node: Option<NodeId>,
+    /// The nodes that have any request for the lock.
+    pub requesters: NodeSet,
     /// Whether this node is the holder. The table can show that before the grant arrives.
     pub is_held_here: bool,
     /// Whether another node would get the lock if it were free.
@@ -138,6 +142,8 @@ impl Peers {
 
         Self {
             is_held_here: holder.as_ref().is_some_and(|holder| holder.node == own),
+            holder_node: holder.as_ref().map(|holder| holder.node),
+            requesters: reports.iter().map(Report::node).collect(),
             holder: holder.map(|holder| holder.state),
             has_candidate: reports.waiting().any(could_take_over),
             has_untried_candidate: reports.untried().any(could_take_over),

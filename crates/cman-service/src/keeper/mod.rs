@@ -397,6 +397,9 @@ impl Service {
             }
 
             Input::Network(problem) => {
+                if self.network_problem.is_some() && problem.is_none() {
+                    self.on_node_sound_again(now);
+                }
                 // The count of bad readings is dropped along with the problem if all is well.
                 let mut readings = self.network_problem.take().and_then(|last| last.readings);
                 Streak::extend(&mut readings, now, now);
@@ -601,7 +604,7 @@ impl Service {
     }
 
     fn on_peers(&mut self, now: Instant, peers: &Peers) {
-        self.back_off.on_peers(peers);
+        self.back_off.on_peers(now, peers);
 
         // A node that is not ready may become a candidate as a last resort, but only after the
         // ready nodes have had time to make their requests.
@@ -639,8 +642,11 @@ impl Service {
         if !had_problem && has_problem && self.is_active() {
             self.storage.probe_now();
         }
-        if had_problem && !has_problem && !self.holds_lock() {
-            self.back_off.on_ready_again();
+        if had_problem && !has_problem {
+            self.on_node_sound_again(now);
+            if !self.holds_lock() {
+                self.back_off.on_ready_again();
+            }
         }
     }
 

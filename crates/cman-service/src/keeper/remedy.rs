@@ -11,12 +11,13 @@
 //! | `Unknown` | A check fails or a start hangs, and nothing shows why. | a failover |
 //!
 //! A failover also needs a *successor*: another node that has been offering to take the service for
-//! a while. `back_off.rs` explains what limits the number of failovers. A unit that has ended needs
-//! no decision: `failure.rs` stops the rest of the service at once.
+//! a while. If no node offers that, the holder is its own successor, and restarts a program that
+//! has worked and now hangs. `back_off.rs` explains what limits the number of failovers. A unit
+//! that has ended needs no decision: `failure.rs` stops the rest of the service at once.
 
 use super::{
-    Peers, Service, back_off::Severity, failed_runs::LastingFailure, phase::Phase, shortage,
-    storage::Condition,
+    Peers, Service, back_off::Severity, failed_runs::LastingFailure, failure::Successor,
+    phase::Phase, shortage, storage::Condition,
 };
 use crate::check_result::FailureKind;
 use cman_reports::{HolderState, Reason};
@@ -217,15 +218,30 @@ impl Service {
         self.storage.has_disks().then(|| self.limits.storage_timeout.saturating_sub(length))
     }
 
+    /// Whether a restart on this node takes the place of a failover (KP-27). It can help only if
+    /// the program has worked since its start, and nothing else is wrong here.
+    fn is_own_successor(&self, now: Instant, kind: SymptomKind) -> bool {
+        let is_node_sound = *self.storage.condition() == Condition::Healthy
+            && self.network_problem.is_none()
+            && self.readiness.problem().is_none();
+        self.successor == Successor::None
+            && self.is_responsible()
+            && self.has_run_since_start()
+            && is_node_sound
+            && !kind.is_tested_on_standby()
+            && self.back_off.is_pause_over(now)
+    }
+
     /// Whether the time has come to hand the service over because of this symptom.
-    fn is_move_due(&self, kind: SymptomKind) -> bool {
+    fn is_move_due(&self, now: Instant, kind: SymptomKind) -> bool {
         // A failed check triggers a probe of the disks, which may yet find a full or frozen file
         // system.
         let awaits_probe =
             self.storage.is_result_awaited() && self.storage.read_problem().is_none();
 
-        self.has_successor()
-            && self.successor.has_outlasted(self.patience_with(kind))
+        let has_successor =
+            self.has_successor() && self.successor.has_outlasted(self.patience_with(kind));
+        (has_successor || self.is_own_successor(now, kind))
             && self.remaining_storage_timeout(kind).is_none_or(|left| left.is_zero())
             && !awaits_probe
     }
@@ -260,7 +276,7 @@ impl Service {
         // Only a symptom of the deciding cause can trigger the move. If one is due but a move would
         // not help, the service stays, and the operator is warned.
         symptoms.retain(|symptom| {
-            Some(self.cause_of(symptom.kind)) == cause && self.is_move_due(symptom.kind)
+            Some(self.cause_of(symptom.kind)) == cause && self.is_move_due(now, symptom.kind)
         });
         match symptoms.iter().find(|symptom| self.may_move_help(symptom.kind, peers)) {
             Some(symptom) => self.fail(symptom.problem(), severity),

@@ -106,11 +106,12 @@ impl Service {
         }
     }
 
-    /// Whether the stop is not planned, and another node is ready for the service.
+    /// Whether the stop is not planned, and another node or this one is ready for the service.
     fn is_failover_waiting(&self) -> bool {
         let is_unplanned =
             self.failure.is_some() || self.readiness.problem().is_some() || !self.holds_lock();
-        is_unplanned && self.has_successor()
+        let is_restart = self.failure.as_ref().is_some_and(|failure| failure.is_restart);
+        is_restart || (is_unplanned && self.has_successor())
     }
 
     /// Describes the frozen file system for which a stop is waiting; `None` if there is none, or if

@@ -106,7 +106,7 @@ impl Composition {
             self.preparable_files.extend(files.filter(|(file, _)| !is_on_earlier_mount(file)));
         }
 
-        self.needed_users.extend(part.needed_users);
+        self.needed_accounts.extend(part.needed_accounts);
         self.obstacle = self.obstacle.take().or(part.obstacle);
         self.remarks.extend(part.remarks);
     }

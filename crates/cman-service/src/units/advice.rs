@@ -6,6 +6,7 @@
 //! on which they depend.
 
 use super::{
+    Account,
     composition::Family,
     definition::{Definition, Mount, file_name, has_type, is_system_directory, is_within},
 };
@@ -65,10 +66,13 @@ fn known_units(family: &Family) -> impl Iterator<Item = &Definition> {
 
 /// Whether some command runs before the unit's own program, and so could create files for it.
 fn is_prepared(family: &Family, unit: &Definition) -> bool {
+    !unit.preparation.is_empty() || follows_other_service(family, unit)
+}
+
+fn follows_other_service(family: &Family, unit: &Definition) -> bool {
     let runs_first =
         |other: &Definition| other.has_type("service") && unit.after.contains(&other.name);
-    !unit.preparation.is_empty()
-        || unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
+    unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
         || known_units(family).any(runs_first)
 }
 
@@ -111,11 +115,15 @@ pub(super) fn preparable_files(family: &Family) -> Vec<(String, String)> {
     needed
 }
 
-/// The accounts that must exist before the start, each with the unit that runs as it.
-pub(super) fn needed_users(family: &Family) -> Vec<(String, String)> {
-    required(family)
-        .filter_map(|unit| Some((unit.needed_user.clone()?, unit.name.clone())))
-        .collect()
+/// The accounts that must exist before the start, each with the unit that runs as it. A unit that
+/// runs earlier may create an account.
+pub(super) fn needed_accounts(family: &Family) -> Vec<(Account, String)> {
+    let mut needed = Vec::new();
+    for unit in required(family).filter(|unit| !follows_other_service(family, unit)) {
+        let accounts = unit.needed_accounts.iter();
+        needed.extend(accounts.map(|account| (account.clone(), unit.name.clone())));
+    }
+    needed
 }
 
 pub(super) fn remarks(family: &Family) -> Vec<Remark> {

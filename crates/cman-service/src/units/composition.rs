@@ -14,7 +14,7 @@
 //! (KP-15).
 
 use super::{
-    Boot, Remark, advice,
+    Account, Boot, Remark, advice,
     definition::{
         Catalog, Definition, Dependencies, has_type, is_mount_point, is_system_directory,
         mount_unit,
@@ -116,7 +116,7 @@ pub struct Composition {
     /// are listed only for units that have no such command.
     pub preparable_files: Vec<(String, String)>,
     /// The accounts without which it cannot start, each with the unit that runs as that account.
-    pub needed_users: Vec<(String, String)>,
+    pub needed_accounts: Vec<(Account, String)>,
     /// The other units that it requires, except for those of the boot.
     pub requirements: Vec<Requirement>,
     /// The directories of the mounts that it uses, but that stay on the node when it moves.
@@ -159,7 +159,7 @@ impl Composition {
             obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
             needed_files: advice::needed_files(&family),
             preparable_files: advice::preparable_files(&family),
-            needed_users: advice::needed_users(&family),
+            needed_accounts: advice::needed_accounts(&family),
             requirements: family.requirements(catalog, boot)?,
             used_mounts: family.used_mounts(),
             remarks: advice::remarks(&family),

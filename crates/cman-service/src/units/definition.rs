@@ -2,6 +2,13 @@
 //! to find the units that belong to a service, and to warn about those that cannot fail over
 //! properly.
 
+/// A user or a group of the machine, by its name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Account {
+    User(String),
+    Group(String),
+}
+
 /// Programs that only ask a daemon to run a container.
 const ENGINE_CLIENTS: [&str; 2] = ["docker", "docker-compose"];
 
@@ -111,8 +118,8 @@ pub struct Definition {
     /// Its environment files and its working directory. Its start fails without them too, but they
     /// are often created by a command that runs first.
     pub preparable_files: Vec<String>,
-    /// The account without which its start fails.
-    pub needed_user: Option<String>,
+    /// The user and the group without which its start fails.
+    pub needed_accounts: Vec<Account>,
     /// `StateDirectory=`, as absolute paths.
     pub state_directories: Vec<String>,
     /// Whether its commands see another root directory than the machine.

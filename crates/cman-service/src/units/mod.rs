@@ -24,6 +24,6 @@ pub use boot::{Boot, DAEMON_UNIT};
 pub use composition::{Composition, Former, Requirement, ServiceUnit};
 pub(crate) use definition::is_within;
 pub use definition::{
-    Catalog, CommandLine, Definition, Dependencies, Mount, is_system_directory, mount_unit,
+    Account, Catalog, CommandLine, Definition, Dependencies, Mount, is_system_directory, mount_unit,
 };
 pub use observation::{Activity, Job, Observation, UnitState};

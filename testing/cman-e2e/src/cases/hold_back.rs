@@ -157,8 +157,7 @@ pub fn member_killed(scale: &Scale) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Adds up the periods without quorum that began and ended at a node after `since`, in
-/// milliseconds.
+/// Adds up the periods without quorum that began at a node after `since`, in milliseconds.
 fn without_quorum(watched: &WatchedCluster, number: usize, since: u64) -> Result<f64> {
     let mut total = 0.0;
     let mut lost = None;
@@ -172,7 +171,7 @@ fn without_quorum(watched: &WatchedCluster, number: usize, since: u64) -> Result
             _ => {}
         }
     }
-    Ok(total)
+    Ok(total + lost.map_or(0.0, |at| ms_between(at, now_ns())))
 }
 
 /// Checks that node `number` reports why `lost` was evicted. The usual reason is `lagging`. On a

@@ -55,10 +55,10 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
         expect_words(&refusal, &["already been used or replaced"])
     };
 
-    // A newer invitation replaces the older one.
+    // A newer invitation replaces the older one. It outlives the unit that has made it.
     machines.run(2, "systemctl stop cman")?;
     let replaced = invite()?;
-    let latest = invite()?;
+    let latest = machines.run(1, "systemd-run --quiet --wait --pipe cman invite n2")?;
     expect_refusal(&replaced)?;
     machines.run(2, &latest)?;
     machines.repeat(

@@ -49,7 +49,7 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
 }
 
 /// Checks that three events have reached the clients of some member: the rejection of the second
-/// node 2, the differing configuration of `ABSENT`, and the join of a node.
+/// node 2, the differing configuration of `ABSENT`, and its join.
 fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     let mut reported = Vec::new();
     for &number in &neighbourhood.watched.all {
@@ -63,7 +63,10 @@ fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     ensure!(has("node", "/reason", json!("duplicate_node")), "nothing of a second node 2");
     let other = json!({ "node": ABSENT, "config_version": VERSION });
     ensure!(has("config", "/other", other), "nothing of the other configuration: {reported:?}");
-    // This is meant for the join of `ABSENT`, but the join of any node satisfies it.
-    ensure!(has("node", "/change", json!("joined")), "nothing of its coming");
+    let has_joined = reported.iter().any(|event| {
+        let field = |name| event.fields.get(name);
+        field("change") == Some(&json!("joined")) && field("node") == Some(&json!(ABSENT))
+    });
+    ensure!(has_joined, "nothing of its coming: {reported:?}");
     Ok(())
 }

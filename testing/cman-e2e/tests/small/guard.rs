@@ -18,7 +18,7 @@ use cman_e2e::{
     conf::Conf,
     timeout::TIMEOUT,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::{
     fs,
     io::Write,
@@ -146,7 +146,8 @@ impl Guarded {
 impl Drop for Guarded {
     fn drop(&mut self) {
         if let Some(guard) = &mut self.guard {
-            let _ended = (guard.kill(), guard.wait());
+            // The group includes the process that keeps the device open.
+            let _ended = (kill_process_group(Pid::from_child(guard), Signal::KILL), guard.wait());
         }
     }
 }
@@ -177,6 +178,23 @@ fn a_new_guard_does_not_renew_the_watchdog_of_a_killed_one() -> Result<()> {
     let second = guarded.guard_command()?.output()?;
     expect_words(&String::from_utf8_lossy(&second.stderr), &["did not end in order"])?;
     guarded.expect_reset()
+}
+
+/// The kernel renews a watchdog when its device is closed, which would delay the reset (FR-09).
+#[test]
+fn the_device_stays_open_if_the_guard_is_killed_while_a_reset_is_due() -> Result<()> {
+    let mut guarded = Guarded::with_protected_program()?;
+    guarded.cut_off()?;
+    guarded.expect_reset()?;
+    guarded.signal_guard(Signal::KILL)?;
+    guarded.guard.as_mut().context("no guard")?.wait()?;
+
+    let device = guarded.path("watchdog");
+    let has_device = |process: &fs::DirEntry| {
+        fs::read_link(process.path().join("fd/1")).is_ok_and(|file| file == device)
+    };
+    ensure!(fs::read_dir("/proc")?.flatten().any(|process| has_device(&process)), "it is closed");
+    Ok(())
 }
 
 /// With no protected program, a guard may disarm the watchdog and end even without quorum. Once its

@@ -106,6 +106,41 @@ fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Resul
 }
 
 #[test]
+fn all_nodes_follow_their_names_to_new_addresses() -> Result<()> {
+    let cluster = new_cluster(2, 2)?;
+    edit(&cluster, 1, r#"s|<clusternodes|<cman transport="udpu"/>&|"#)?;
+    let hosts = "10.77.0.31 n1\n10.77.0.32 n2\n";
+    for number in [1, 2] {
+        done(&cluster, number, "stop --force --yes")?;
+    }
+
+    for number in [1, 2] {
+        let lab = cluster.lab();
+        lab.ip(number, &["address", "flush", "to", &Lab::address(number)])?;
+        lab.ip(number, &["address", "add", &format!("10.77.0.3{number}/16"), "dev", "eth0"])?;
+        lab.write_hosts(number, hosts)?;
+        done(&cluster, number, "start")?;
+    }
+
+    done(&cluster, 1, "wait --quorum --timeout 60").map(drop)
+}
+
+#[test]
+fn an_invitation_survives_a_join_with_a_wrong_address() -> Result<()> {
+    let cluster = new_cluster(3, 2)?;
+    let invitation = done(&cluster, 1, "invite n3")?;
+    let join = invitation.lines().find_map(join_arguments).context("no invitation")?;
+    let right = Lab::address(3);
+    edit(&cluster, 1, &format!("s/{right}/{NEW_ADDRESS}/"))?;
+
+    let refusal = printed(&cman(&cluster, 3, &join)?.output()?);
+    expect_words(&refusal, &[NEW_ADDRESS, "can still be used"])?;
+
+    edit(&cluster, 1, &format!("s/{NEW_ADDRESS}/{right}/"))?;
+    done(&cluster, 3, &join).map(drop)
+}
+
+#[test]
 fn a_backup_is_restored_on_machines_with_the_old_names_and_new_addresses() -> Result<()> {
     // Machines 1 and 2 form the cluster, and machines 3 and 4 later take their names.
     let cluster = new_cluster(4, 2)?;

@@ -50,8 +50,14 @@ pub(crate) enum Comeback {
 impl Deployment<'_> {
     pub(super) fn expect_some_comeback(&mut self, victim: usize) -> Check {
         use Comeback::*;
-        let all =
-            [HangOnLastNode, ChangedPromise, StallingSurvivor, PausingStandby, OldFencing, LoneSwitch];
+        let all = [
+            HangOnLastNode,
+            ChangedPromise,
+            StallingSurvivor,
+            PausingStandby,
+            OldFencing,
+            LoneSwitch,
+        ];
         let comeback = one_of(&mut self.prng, &all);
         if self.expect_comeback(comeback)? { Ok(()) } else { self.disturb(victim) }
     }
@@ -106,7 +112,7 @@ impl Deployment<'_> {
         self.fail(SERVED, format!("{} is not back after {within:?}", target.service.name))
     }
 
-    fn other_hosts(&self, host: usize) -> Vec<usize> {
+    pub(super) fn other_hosts(&self, host: usize) -> Vec<usize> {
         self.living_hosts().into_iter().filter(|other| *other != host).collect()
     }
 

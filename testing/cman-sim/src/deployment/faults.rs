@@ -249,6 +249,9 @@ impl Deployment<'_> {
                 }
             }
             self.kill_machine(victim);
+        } else {
+            // After a shutdown, only a boot starts the keeper again.
+            self.keepers.machines.reboot(self.world, victim, Duration::ZERO);
         }
         Ok(())
     }

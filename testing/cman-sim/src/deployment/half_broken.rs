@@ -362,6 +362,8 @@ impl Deployment<'_> {
                 }
             }
             Fault::EndlessStart => {
+                // After crashes in an earlier round, the holder would back off for minutes.
+                self.run_for(CRASH_REMEMBERED_FOR)?;
                 self.defects(standby).programs[index].never_starts = true;
                 self.crash(target);
             }

@@ -81,6 +81,13 @@ pub(crate) enum SharedProblem {
     Shutdown,
 }
 
+/// Whether other nodes could take the service during a problem.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Standbys {
+    Ready,
+    Drained,
+}
+
 /// What a problem has cost a service, or may cost it.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
@@ -132,6 +139,14 @@ impl SharedProblem {
         }
     }
 
+    /// Whether the round moves the service, or ends its node.
+    const fn needs_standby(self) -> bool {
+        matches!(
+            self,
+            Self::MoveDuringFreeze | Self::WrongStop | Self::SlowStopWithoutQuorum | Self::Shutdown
+        )
+    }
+
     /// A fault that needs the same kind of service as this problem. It serves to select the
     /// service.
     const fn similar_fault(self) -> Fault {
@@ -147,12 +162,19 @@ impl Deployment<'_> {
     /// series of ordinary faults instead.
     pub(super) fn suffer_some_shared_problem(&mut self, victim: usize) -> Check {
         let problem = one_of(&mut self.prng, SharedProblem::ALL);
-        if self.suffer_shared(problem)? { Ok(()) } else { self.disturb(victim) }
+        let standbys =
+            one_of(&mut self.prng, &[Standbys::Ready, Standbys::Ready, Standbys::Drained]);
+        let standbys = if problem.needs_standby() { Standbys::Ready } else { standbys };
+        if self.suffer_shared(problem, standbys)? { Ok(()) } else { self.disturb(victim) }
     }
 
     /// Causes a problem in a healthy cluster, and checks its cost. Returns false if the cluster
     /// does not suit the problem.
-    pub(crate) fn suffer_shared(&mut self, problem: SharedProblem) -> Result<bool, Violation> {
+    pub(crate) fn suffer_shared(
+        &mut self,
+        problem: SharedProblem,
+        standbys: Standbys,
+    ) -> Result<bool, Violation> {
         // Only with watchdog fencing can a node avoid its reset by stopping in time. A fence device
         // switches an unreachable node off in any case.
         if problem == SharedProblem::SlowStopWithoutQuorum
@@ -166,9 +188,19 @@ impl Deployment<'_> {
         self.world.coverage.count_one(CoveragePoint::SharedProblems);
         self.world.log(target.holder, || format!("holds {} at {problem:?}", target.service.name));
 
+        let mut drained = self.other_hosts(target.holder);
+        drained.retain(|_| standbys == Standbys::Drained);
+        for &host in &drained {
+            self.drain(target.holder, host)?;
+        }
+
         let before = self.cost_so_far(&target);
         self.run_problem(problem, &target)?;
         let after = self.cost_so_far(&target);
+        for &host in &drained {
+            self.undrain(target.holder, host)?;
+        }
+
         // A machine that its watchdog resets may be switched off as well, for the same loss. That
         // counts as one fencing.
         let mut fenced = self.keepers.machines.fenced[before.fencings..].to_vec();

@@ -161,12 +161,13 @@ impl Deployment<'_> {
             return false;
         }
 
-        // Suppose that the service would hang in its stop. Without a health check, only a failback
-        // (its return to the preferred node) tries to stop it. That is a planned stop, which has no
-        // time limit, because it looks like the slow stop of a large database (KP-28; section
-        // "Stops" of the manual page).
+        // Suppose that the service would hang in its stop. A drain stops it, and without a health
+        // check so does a failback (its return to the preferred node). These are planned stops,
+        // which have no time limit, because a kill could lose what a program is still saving
+        // (KP-28; section "Stops" of the manual page).
         let never_stops = holder.is_some_and(|host| situation.hits(host, &[Mishap::EndlessStop]));
-        if never_stops && service.failback && service.check.is_none() {
+        let is_drained = holder.is_some_and(|host| situation.hits(host, &[Mishap::Drain]));
+        if never_stops && (is_drained || (service.failback && service.check.is_none())) {
             return false;
         }
 

@@ -187,7 +187,8 @@ impl Deployment<'_> {
             self.note_overlaps(host, &mut aftermath.overlaps);
             if is_cut_off && self.world.now >= resumed_at + nanos(pause.cut_off_for) {
                 is_cut_off = false;
-                self.heal();
+                // Only the network returns. A repair of the watchdog would cancel a due reset.
+                self.world.heal();
             }
             self.run_for(SAMPLE_INTERVAL)?;
             self.check_no_orderly_stop(host)?;

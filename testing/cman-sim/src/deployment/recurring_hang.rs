@@ -66,21 +66,30 @@ impl Deployment<'_> {
             // back-offs.
             let has_left =
                 self.wait_until(HANGS_AFTER + FAILED_CHECKS + BACK_OFF_MAX + STOP, leaves)?;
-            last_run[holder] = Some(self.world.now);
+            let previous_stop = last_run[holder].replace(self.world.now);
             if !has_left || !self.wait_until(STOP + START * 2, is_back)? {
                 let what = format!("{name} hangs on host {holder}, and is not restarted");
                 return self.fail("served despite a lasting fault", what);
             }
 
-            holder = self.running_host(&target.service).unwrap_or(holder);
-            let Some(left_at) = last_run[holder] else { continue };
-            let absence = Duration::from_nanos(self.world.now - left_at);
-            // The clock that measures the back-off may be a little fast, so allow 2 %.
-            if absence < BACK_OFFS[returns[holder]].mul_f64(0.98) {
-                let what = format!("{name} is back on host {holder} after only {absence:?}");
-                return self.fail("no harm", what);
+            // A holder that is its own successor waits before the stop instead of after it, for the
+            // back-off of its previous failure (KP-27).
+            let next = self.running_host(&target.service).unwrap_or(holder);
+            let (stop, back_off) = if next == holder {
+                (previous_stop, returns[next].checked_sub(1))
+            } else {
+                (last_run[next], Some(returns[next]))
+            };
+            holder = next;
+            if let Some((stopped_at, back_off)) = stop.zip(back_off) {
+                let pause = Duration::from_nanos(self.world.now - stopped_at);
+                // The clock that measures the back-off may be a little fast, so allow 2 %.
+                if pause < BACK_OFFS[back_off].mul_f64(0.98) {
+                    let what = format!("{name} is back on host {holder} after only {pause:?}");
+                    return self.fail("no harm", what);
+                }
             }
-            returns[holder] += 1;
+            returns[holder] += usize::from(last_run[holder].is_some());
         }
         Ok(())
     }

@@ -15,13 +15,12 @@
 use cman_config::GUARD_AGENT;
 use cman_ipc::fencing::{CheckResult, FenceForecast};
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
-use cman_quorum::guard::ResetWait;
 use cman_replicated::fencing::{
-    Decision, FencingStatus, Standing,
+    Decision, FencingStatus, GuardWait, Standing,
     automatic::{Action, Automatic, JobOutcome, Settings, Turn},
     storage_checks::{StorageChecks, StorageJob},
 };
-use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeId, VoteChange};
+use cman_types::{ConfigId, Instant, MemberId, NodeId, VoteChange};
 use core::time::Duration;
 
 use super::{DeviceCommand, Machines, Method, observe};
@@ -72,8 +71,6 @@ struct Attempt {
     victim: usize,
     session: Session,
     stage: Stage,
-    /// Measures how long the attempt has waited for the victim's guard.
-    reset_wait: ResetWait,
 }
 
 impl Attempt {
@@ -91,7 +88,7 @@ enum Stage {
     /// The device has the command.
     Sent { ends_at: Real },
     /// The attempt waits for the time within which the victim's guard has promised to stop it.
-    WaitingForGuard(Duration),
+    WaitingForGuard,
 }
 
 enum End {
@@ -168,7 +165,8 @@ impl Machines {
         let mut actions = Vec::new();
         if let Some(status) = status {
             actions.extend(service.automatic.decide(now, status));
-            service.forecasts = service.automatic.forecasts(now, status);
+            service.forecasts =
+                service.automatic.forecasts(now, status, &guard_waits(world, host, status));
         }
         self.machines[host].service = Some(service);
         for action in actions {
@@ -296,8 +294,7 @@ impl Machines {
         let Some((victim, service)) = victim.zip(self.machines[host].service.as_mut()) else {
             return;
         };
-        let reset_wait = service.automatic.reset_wait();
-        let attempt = Attempt { decision, victim, session, stage, reset_wait };
+        let attempt = Attempt { decision, victim, session, stage };
         if matches!(attempt.stage, Stage::Claiming) {
             request_claim(world, host, &attempt);
         }
@@ -339,8 +336,6 @@ impl Machines {
         if decision.is_automatic() && (is_refused || decision.may_continue(status).is_err()) {
             return Some(End::WithoutReport);
         }
-        let now = world.hosts[host].clock.local(world.now);
-        attempt.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
         let method = self.method_for(world, host, victim);
         // The fencing is out of date if the victim has rejoined, even if it was lost again since.
         let is_out_of_date = status.of(decision.victim().node).is_none_or(|current| {
@@ -376,11 +371,16 @@ impl Machines {
             }
             Stage::Sent { ends_at } if world.now >= *ends_at => return Some(End::Fenced),
             Stage::Sent { .. } => {}
-            Stage::WaitingForGuard(_) if is_out_of_date => return Some(End::Failed),
-            Stage::WaitingForGuard(promised) => {
-                if attempt.reset_wait.remaining(*promised).is_zero() {
-                    self.check_reset(world, host, victim);
-                    return Some(End::Fenced);
+            Stage::WaitingForGuard if is_out_of_date => return Some(End::Failed),
+            Stage::WaitingForGuard => {
+                let waits = guard_waits(world, host, status);
+                match GuardWait::left(&waits, status.of(decision.victim().node)?) {
+                    None => return Some(End::Failed),
+                    Some(Duration::ZERO) => {
+                        self.check_reset(world, host, victim);
+                        return Some(End::Fenced);
+                    }
+                    Some(_) => {}
                 }
             }
         }
@@ -407,16 +407,13 @@ impl Machines {
         }
         let promised_ms =
             status.of(attempt.decision.victim().node).and_then(|victim| victim.guard_ms);
-        let Some(promised_ms) = promised_ms else { return Some(End::Failed) };
-        let within = Duration::from_millis(promised_ms.into());
+        if promised_ms.is_none() {
+            return Some(End::Failed);
+        }
 
-        attempt.stage = Stage::WaitingForGuard(within);
+        attempt.stage = Stage::WaitingForGuard;
         if attempt.decision.is_automatic() {
             request_claim(world, host, attempt);
-        } else {
-            // A requested fencing runs the agent `fence_cman`, which counts the wait from its own
-            // start.
-            attempt.reset_wait = ResetWait::default();
         }
         None
     }
@@ -445,6 +442,17 @@ impl Machines {
         self.commands.push(DeviceCommand { effect_at, victim, method });
         let linger = if self.prng.below(3) == 0 { LINGER_MAX } else { DEVICE_MAX };
         Some(effect_at + self.prng.below(nanos(linger)))
+    }
+}
+
+/// Asks the daemon of a host how long it still has to wait for the guards of absent nodes.
+fn guard_waits(world: &World, host: usize, status: &FencingStatus) -> Vec<GuardWait> {
+    let host = &world.hosts[host];
+    match &host.running {
+        Some(running) if status.nodes.iter().any(|node| node.standing != Standing::Member) => {
+            running.node.guard_waits(host.clock.local(world.now))
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -481,7 +489,7 @@ fn report(
         End::Fenced => {
             let parsed = world.hosts[host].in_force().parsed();
             let agent = match stage {
-                Stage::WaitingForGuard(_) => GUARD_AGENT,
+                Stage::WaitingForGuard => GUARD_AGENT,
                 _ if parsed.is_some_and(|conf| conf.fencing.is_unfenced_at_start(victim.node)) => {
                     "fence_scsi"
                 }

@@ -48,7 +48,7 @@ const CASES: [(&str, &str, usize, u32, Round); 5] = [
         short_outage,
     ),
     ("guards-in-turn", "two nodes that are apart have quorum in turns", 5, 1, alternating_quorum),
-    ("guards-new-view", "the wait for a guard begins anew with each view", 5, 1, new_view),
+    ("guards-new-view", "the wait for a guard goes on in a new view", 5, 1, new_view),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -115,8 +115,7 @@ fn alternating_quorum(machines: &mut Machines, world: &mut World, _: &mut Prng) 
     Ok(())
 }
 
-/// The program that waits for a guard polls its quorum, and could miss a short interruption. So it
-/// has to begin the wait anew with each view.
+/// A view that changes the members without interrupting quorum does not delay a fencing.
 fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     let reset_time = Guard::resets_within(machines.stop_time, WATCHDOG);
     let is_fenced = |_: &Machines, world: &World| {
@@ -129,9 +128,8 @@ fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     machines.run(world, token_timeout(world) + reset_time / 2)?;
     _ = world.command(3, Command::Leave { remove: false });
 
-    // The old wait would have ended after half of `reset_time`.
-    let is_early = machines.run_until(world, reset_time * 9 / 10, is_fenced)?;
-    expect(world, !is_early, "the guard gets its whole time in the new view")?;
+    let is_early = machines.run_until(world, reset_time / 4, is_fenced)?;
+    expect(world, !is_early, "the guard gets its whole time")?;
     let is_done = machines.run_until(world, reset_time / 2, is_fenced)?;
     expect(world, is_done, "the node is fenced afterwards")
 }

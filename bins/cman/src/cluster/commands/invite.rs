@@ -247,8 +247,8 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
     // until the server exits. This fails on an old kernel, which is tolerated.
     let _old_kernel = inherited_fds::keep_from_children();
 
-    let mut command = Command::new(env::current_exe().map_err(failed)?);
-    command.arg0(output::CMAN).args(["invite", "--detached", "--json", "--run-dir"]);
+    let mut command = outliving_own_unit(&env::current_exe().map_err(failed)?);
+    command.args(["invite", "--detached", "--json", "--run-dir"]);
     command.arg(absolute(&common.run_dir).map_err(failed)?);
     command.arg("--valid-for").arg(format!("{}s", args.options.valid_for.as_secs()));
     if let Some(address) = args.options.address {
@@ -284,6 +284,22 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
         "" => failed(ErrorKind::UnexpectedEof.into()),
         sentence => Failure::new(sentence, text("advice")),
     })
+}
+
+/// A command for this program. systemd ends all processes of a unit together, so within a unit, the
+/// command gets a scope of its own.
+fn outliving_own_unit(program: &Path) -> Command {
+    let is_in_system_unit = env::var_os("INVOCATION_ID").is_some()
+        && rustix::process::geteuid().is_root()
+        && Path::new("/run/systemd/system").is_dir();
+    if is_in_system_unit {
+        let mut command = Command::new("systemd-run");
+        command.args(["--scope", "--collect", "--quiet", "--"]).arg(program);
+        return command;
+    }
+    let mut command = Command::new(program);
+    command.arg0(output::CMAN);
+    command
 }
 
 /// The main function of the server. Prints the invitation, and waits for the new machine.

@@ -29,6 +29,7 @@ use rustix::fs::{Access, access};
 use std::{
     fs,
     io::{self, ErrorKind, Read},
+    net::IpAddr,
     path::Path,
     time::Duration,
 };
@@ -57,7 +58,9 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     check_machine(&invitation.node)?;
 
     progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
-    let files = client::fetch(&invitation, common.dialect)?;
+    let check =
+        |address| if args.no_start { Ok(()) } else { check_address(&invitation.node, address) };
+    let files = client::fetch(&invitation, common.dialect, check)?;
     drop(progress);
 
     let used_up = |failure: Failure| {
@@ -195,6 +198,17 @@ fn check_machine(node: &str) -> Result<(), Failure> {
              on a member."
         ),
     ))
+}
+
+/// Checks that this machine has the address that the configuration gives its node.
+fn check_address(node: &str, address: IpAddr) -> Result<(), Failure> {
+    own_interface(&address.to_string(), None, Duration::ZERO, |_| ()).map(drop).map_err(|_| {
+        Failure::new(
+            format!("The cluster has {node} at {address}, but this machine lacks that address."),
+            "Bring the network up, or correct `address` with `cman config edit` on a member. The \
+             invitation can still be used.",
+        )
+    })
 }
 
 /// Fails if this machine still has the state of an earlier cluster with the same name. The daemon

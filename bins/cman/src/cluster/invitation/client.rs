@@ -11,26 +11,37 @@ use cman_tool_support::Failure;
 use std::{
     collections::BTreeSet,
     io::{self, ErrorKind},
-    net::{SocketAddr, TcpStream},
+    net::{IpAddr, SocketAddr, TcpStream},
     sync::mpsc::sync_channel,
     thread,
 };
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
+const ADDRESS_BYTES_MAX: usize = 64;
 
-/// Fetches the files. This uses the invitation up. `dialect` says whether advice names the commands
-/// of `cman` or of `cman_tool`.
-pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<ClusterFiles, Failure> {
+/// Fetches the files. This uses the invitation up, unless `check` refuses the address that the
+/// configuration gives the node. `dialect` says whether advice names the commands of `cman` or of
+/// `cman_tool`.
+pub(crate) fn fetch(
+    invitation: &Invitation,
+    dialect: Dialect,
+    check: impl FnOnce(IpAddr) -> Result<(), Failure>,
+) -> Result<ClusterFiles, Failure> {
     let stream =
         connect(invitation.address).map_err(|error| not_connected(invitation, dialect, &error))?;
     let receive = |mut member: Channel<TimedStream>| {
+        member.send(&[])?;
         let key = member.receive(KEY_BYTES_MAX)?;
         Ok(ClusterFiles { key, config: member.receive(cman_config::FILE_SIZE_MAX)? })
     };
     // The handshake proves to each side that the other one has the secret.
-    let member = Channel::to_member(TimedStream::new(stream), invitation)
+    let mut member = Channel::to_member(TimedStream::new(stream), invitation)
         .map_err(|_| refused(invitation, dialect))?;
-    receive(member).map_err(|error| interrupted(invitation, dialect, &error))
+    let failed = |error| interrupted(invitation, dialect, &error);
+
+    let address = member.receive(ADDRESS_BYTES_MAX).map_err(failed)?;
+    String::from_utf8_lossy(&address).parse().map_or(Ok(()), check)?;
+    receive(member).map_err(failed)
 }
 
 /// Connects to the member. A link-local address needs an interface, which the invitation cannot

@@ -3,6 +3,7 @@
 
 use super::{ClusterFiles, stream::TimedStream};
 use crate::ui::{messages::log_as, output::CMAN};
+use cman_config::OwnNode;
 use cman_invitation::{Channel, Invitation};
 use cman_io::interface::{Interface, interfaces};
 use rustix::net::{Shutdown, shutdown};
@@ -93,6 +94,13 @@ fn accept(listener: &TcpListener) -> Option<TcpStream> {
     }
 }
 
+/// The IP address that a configuration gives a node.
+fn address_of(node: &str, config: &[u8]) -> Option<String> {
+    let config = cman_config::parse("", config).ok()?.config;
+    let OwnNode::Is(node) = config.node_of_host(node) else { return None };
+    Some(node.written_address()?.to_string())
+}
+
 /// Sends the files if the peer has the invitation, and nobody has used it yet. Returns whether this
 /// connection has used it up.
 fn deliver(
@@ -107,6 +115,11 @@ fn deliver(
         return false;
     };
     let Some(files) = read() else { return false };
+    // A machine that lacks the address of its node hangs up, and leaves the invitation unused.
+    let address = address_of(&invitation.node, &files.config).unwrap_or_default();
+    if machine.send(address.as_bytes()).and_then(|()| machine.receive(0)).is_err() {
+        return false;
+    }
     if used.swap(true, Ordering::Relaxed) {
         return false;
     }

@@ -46,7 +46,7 @@ fn serve_files(listener: &TcpListener, invitation: &Invitation, valid_for: Durat
 
 /// The error text of a fetch that has to fail.
 fn refusal(invitation: &Invitation) -> String {
-    fetch(invitation, Dialect::Cman).map(drop).unwrap_err().to_string()
+    fetch(invitation, Dialect::Cman, |_| Ok(())).map(drop).unwrap_err().to_string()
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn an_invitation_works_once() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
         let server = scope.spawn(|| serve_files(&listener, &invitation, LONG));
-        assert!(fetch(&invitation, Dialect::Cman).unwrap() == files());
+        assert!(fetch(&invitation, Dialect::Cman, |_| Ok(())).unwrap() == files());
         server.join().unwrap();
     });
     drop(listener);
@@ -68,8 +68,9 @@ fn only_one_of_many_concurrent_machines_receives_the_files() {
     let (listener, invitation) = invite(LONG);
     let received = thread::scope(|scope| {
         scope.spawn(|| serve_files(&listener, &invitation, LONG));
-        let machines: Vec<_> =
-            (0..20).map(|_| scope.spawn(|| fetch(&invitation, Dialect::Cman).is_ok())).collect();
+        let machines: Vec<_> = (0..20)
+            .map(|_| scope.spawn(|| fetch(&invitation, Dialect::Cman, |_| Ok(())).is_ok()))
+            .collect();
         machines.into_iter().filter_map(|machine| machine.join().ok()).filter(|ok| *ok).count()
     });
     assert_eq!(received, 1);
@@ -89,7 +90,7 @@ fn an_altered_invitation_is_refused_and_does_not_use_up_the_real_one() {
         for wrong in &wrong {
             assert!(refusal(wrong).contains("does not accept this invitation"));
         }
-        assert!(fetch(&invitation, Dialect::Cman).is_ok());
+        assert!(fetch(&invitation, Dialect::Cman, |_| Ok(())).is_ok());
     });
 }
 
@@ -121,7 +122,7 @@ fn silent_and_malformed_connections_do_not_block_the_invited_machine() {
             let _ = stream.shutdown(std::net::Shutdown::Write);
             assert!(!matches!(stream.read(&mut [0; 1]), Ok(1)), "{bytes:?}");
         }
-        assert!(fetch(&invitation, Dialect::Cman).is_ok());
+        assert!(fetch(&invitation, Dialect::Cman, |_| Ok(())).is_ok());
         drop(silent);
     });
 }

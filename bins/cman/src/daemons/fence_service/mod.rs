@@ -20,7 +20,7 @@ use cman_client::{Connection, Error, Events, LockSession, Socket};
 use cman_config::{GUARD_AGENT, Parsed};
 use cman_io::{clock, lock::Lock};
 use cman_replicated::fencing::{
-    Decision,
+    Decision, Standing,
     automatic::{Action, Automatic, JobOutcome},
 };
 use cman_tool_support::Failure;
@@ -190,6 +190,8 @@ impl<'scope, 'env> Session<'scope, 'env> {
     fn step(&mut self) -> Result<bool, Error> {
         let ended: Vec<_> = self.running.extract_if(.., |(_, job)| job.is_finished()).collect();
         let status = self.daemon.fencing_status()?;
+        let is_any_absent = status.nodes.iter().any(|node| node.standing != Standing::Member);
+        let guard_waits = if is_any_absent { self.daemon.guard_waits()? } else { Vec::new() };
         let now = clock::now();
         let mut is_busy = self.readiness.advance(self.scope, &self.jobs, &status);
         self.share_doubts()?;
@@ -201,7 +203,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
             // The forecasts tell the daemon which fencings are still to come, and when.
-            let forecasts = automatic.forecasts(now, &status);
+            let forecasts = automatic.forecasts(now, &status, &guard_waits);
             for action in actions {
                 ignore_refusal(self.execute(action))?;
             }
@@ -240,10 +242,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
         let messages = self.jobs.messages;
         match action {
             Action::Fence(decision) => {
-                // A lost node may also be reset by its own watchdog. The job needs to know how long
-                // the cluster has already waited for that.
-                let reset_wait = self.automatic.as_ref().map(Automatic::reset_wait);
-                let job = move || jobs.fence(decision, reset_wait);
+                let job = move || jobs.fence(decision);
                 self.running.push((decision, JobThread::start(self.scope, messages, job)));
             }
             Action::Probe(decision) => {

@@ -11,28 +11,40 @@
 //! A forecast assumes that each stage takes as long as it may.
 
 use super::{Automatic, PROBE_TIME_MAX, Phase, end_of};
-use cman_ipc::fencing::{FenceForecast, FenceWait, FencingStatus, NodeFencing, Standing};
+use cman_ipc::fencing::{
+    FenceForecast, FenceWait, FencingStatus, GuardWait, NodeFencing, Standing,
+};
 use cman_types::Instant;
 use core::time::Duration;
 
 impl Automatic {
     /// A forecast for each node that this member is going to fence. Call it after [`Self::decide`],
-    /// with the same arguments.
+    /// with the same time and status.
     #[must_use]
-    pub fn forecasts(&self, now: Instant, status: &FencingStatus) -> Vec<FenceForecast> {
+    pub fn forecasts(
+        &self,
+        now: Instant,
+        status: &FencingStatus,
+        guard_waits: &[GuardWait],
+    ) -> Vec<FenceForecast> {
         let mut forecasts = Vec::new();
         for victim in status.with(Standing::Lost) {
-            forecasts.extend(self.forecast_of_lost(now, victim));
+            forecasts.extend(self.forecast_of_lost(now, victim, guard_waits));
         }
         // The *suspects* have not joined since the cluster started, and are fenced unless they do.
         for victim in self.suspects(status) {
-            forecasts.extend(self.forecast_of_unknown(now, victim, status));
+            forecasts.extend(self.forecast_of_unknown(now, victim, status, guard_waits));
         }
         forecasts
     }
 
     /// The forecast for a node that has dropped out of the cluster.
-    fn forecast_of_lost(&self, now: Instant, victim: &NodeFencing) -> Option<FenceForecast> {
+    fn forecast_of_lost(
+        &self,
+        now: Instant,
+        victim: &NodeFencing,
+        guard_waits: &[GuardWait],
+    ) -> Option<FenceForecast> {
         let loss = self.losses.get(&victim.node)?;
 
         // After a failure, nobody can tell which of the further attempts will succeed.
@@ -50,7 +62,7 @@ impl Automatic {
 
         // Some member is already running the methods.
         if let Some(claimed_since) = loss.claimed_since {
-            return self.forecast(now, victim, claimed_since, Duration::ZERO);
+            return self.forecast(now, victim, claimed_since, Duration::ZERO, guard_waits);
         }
 
         let begins_at = self.due_at(victim, loss)?.max(now);
@@ -58,7 +70,7 @@ impl Automatic {
             Phase::NeedsProbe(_) | Phase::Probing(_) => self.preparation_time(),
             Phase::Ready | Phase::Fencing => Duration::ZERO,
         };
-        self.forecast(now, victim, begins_at, preparation)
+        self.forecast(now, victim, begins_at, preparation, guard_waits)
     }
 
     /// The forecast for a node that has not joined since the cluster started. When its time to join
@@ -68,10 +80,11 @@ impl Automatic {
         now: Instant,
         victim: &NodeFencing,
         status: &FencingStatus,
+        guard_waits: &[GuardWait],
     ) -> Option<FenceForecast> {
         let lost_at = self.settles_at(status)?.max(now);
         let begins_at = end_of(lost_at, self.settings.after_loss)?;
-        self.forecast(now, victim, begins_at, self.preparation_time())
+        self.forecast(now, victim, begins_at, self.preparation_time(), guard_waits)
     }
 
     fn preparation_time(&self) -> Duration {
@@ -85,17 +98,15 @@ impl Automatic {
         victim: &NodeFencing,
         begins_at: Instant,
         preparation: Duration,
+        guard_waits: &[GuardWait],
     ) -> Option<FenceForecast> {
         let methods = self.settings.fenceable.get(&victim.node)?;
 
         let agents_left = (begins_at + preparation + methods.time_limit).since(now);
-        let ends_in = match victim.guard_ms {
+        let ends_in = match GuardWait::left(guard_waits, victim) {
             // The guard's time runs alongside the delays and agents, so whichever ends later
             // counts.
-            Some(promised_ms) if methods.has_guard => {
-                let promised = Duration::from_millis(promised_ms.into());
-                Some(self.reset_wait.remaining(promised).max(agents_left))
-            }
+            Some(guard_left) if methods.has_guard => Some(guard_left.max(agents_left)),
             _ if methods.has_device && !agents_left.is_zero() => Some(agents_left),
             // No guard will end the fencing, and there is no device, or its agents are overdue.
             _ => None,

@@ -162,7 +162,7 @@ impl Run {
     /// What the fencing is waiting for, and in how many milliseconds it will be over.
     fn forecast(&mut self) -> (FenceWait, Option<u64>) {
         self.automatic.decide(self.now, &self.status);
-        let forecast = self.automatic.forecasts(self.now, &self.status)[0];
+        let forecast = self.automatic.forecasts(self.now, &self.status, &[])[0];
         (forecast.wait, forecast.ends_in_ms)
     }
 }
@@ -407,21 +407,17 @@ fn one_of_two_nodes_that_starts_alone_waits_for_an_administrator() {
     assert_eq!(run.acts_after(0), Action::ActAlone);
 }
 
-/// A *view* is a list of members, numbered by its `epoch`. A new view may hide an interruption of
-/// quorum, in which the lost node could have worked (FR-09).
 #[test]
-fn the_time_of_a_guard_runs_during_delays_and_begins_anew_with_a_view() {
-    let promised_ms = u64::from(PROMISED_MS);
+fn the_time_of_a_guard_runs_during_the_delays() {
     let mut run = Run::new(3);
     run.automatic.settings.fenceable.insert(id(3), GUARD);
     run.set(3, Standing::Lost).guard_ms = Some(PROMISED_MS);
-    run.status.epoch += 1;
-
     run.fences_after(AFTER_LOSS);
-    assert_eq!(run.forecast(), (FenceWait::Watchdog, Some(promised_ms - AFTER_LOSS * 1000)));
 
-    run.status.epoch += 1;
-    assert_eq!(run.forecast(), (FenceWait::Watchdog, Some(promised_ms)));
+    let waits = [crate::fencing::GuardWait { node: id(3), period: 1, left_ms: 900 }];
+    let forecast = run.automatic.forecasts(run.now, &run.status, &waits)[0];
+
+    assert_eq!((forecast.wait, forecast.ends_in_ms), (FenceWait::Watchdog, Some(900)));
 }
 
 #[test]

@@ -12,6 +12,8 @@ const WRITTEN_BY_0_4_0: &str =
     include_str!("../../../../../testing/releases/0.4.0/fencing-content.txt");
 const WRITTEN_BY_0_5_0: &str =
     include_str!("../../../../../testing/releases/0.5.0/fencing-content.txt");
+const WRITTEN_BY_0_8_0: &str =
+    include_str!("../../../../../testing/releases/0.8.0/fencing-content.txt");
 
 const NODE: NodeId = NodeId::new(3).unwrap();
 const EPOCH: Epoch = Epoch(4);
@@ -28,10 +30,16 @@ fn held_locks() -> HeldLocks {
 fn memory() -> Memory {
     let record = NodeRecord {
         period: 5,
+        seen_in: Epoch(5),
         last: Some(MemberId { node: NODE, incarnation: Incarnation(2), salt: Salt([3; 16]) }),
         state: AbsentState::Fenced,
         guard: Some(GuardPromise { within_ms: 7000, settings: Some(9) }),
-        last_fencing: Some(FenceRecord { at: 1, agent: "apc".into(), fenced: true }),
+        last_fencing: Some(FenceRecord {
+            seen_in: Epoch(5),
+            at: 1,
+            agent: "apc".into(),
+            fenced: true,
+        }),
     };
 
     let mut former = held_locks();
@@ -40,15 +48,19 @@ fn memory() -> Memory {
     writers.add((NODE, REPLACED_MACHINE), former);
     writers.add((NODE, CURRENT_MACHINE), held_locks());
 
-    Memory { machine: OWN_MACHINE, is_complete: true, nodes: [(NODE, record)].into(), writers }
+    let nodes = [(NODE, record)].into();
+    Memory { machine: OWN_MACHINE, is_complete: true, nodes, writers, streak: None }
 }
 
 /// Reads a sample, whose last line has the bytes in hexadecimal.
-fn read_sample(sample: &str) -> Memory {
+fn bytes_of(sample: &str) -> Vec<u8> {
     let digits = sample.lines().last().unwrap();
     let byte_at = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte_at).collect();
-    read_all(&bytes).unwrap()
+    (0..digits.len()).step_by(2).map(byte_at).collect()
+}
+
+fn read_sample(sample: &str) -> Memory {
+    read_all(&upgrade_memory(&bytes_of(sample)).unwrap()).unwrap()
 }
 
 #[test]
@@ -60,6 +72,15 @@ fn the_memory_of_release_0_4_0_is_read() {
 /// that its memory is up to date (FR-19).
 #[test]
 fn the_streak_of_release_0_5_0_is_read() {
-    let streak_id = 5;
-    assert_eq!(read_sample(WRITTEN_BY_0_5_0), memory().with_streak(NODE, Some(streak_id)));
+    let mut expected = Memory { streak: Some(5), ..memory() };
+    // The streak had the place of a fencing.
+    expected.nodes.get_mut(&NODE).unwrap().last_fencing = None;
+
+    assert_eq!(read_sample(WRITTEN_BY_0_5_0), expected);
+}
+
+#[test]
+fn the_memory_of_release_0_8_0_is_read() {
+    let expected = Memory { streak: Some(5), ..memory() };
+    assert_eq!(read_all(&bytes_of(WRITTEN_BY_0_8_0)), Ok(expected));
 }

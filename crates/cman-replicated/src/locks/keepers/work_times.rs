@@ -13,8 +13,9 @@ impl Locks {
     /// Records that a client of this node gets a lock, with this fencing token.
     pub(super) fn record_grant(&mut self, name: &LockName, token: u64) {
         self.issued_tokens.record(name, token);
-        // The time matters only if some absent node could be holding the lock too.
-        if !self.gate.possible_holders.is_empty() {
+        // The time matters only if some absent node could be holding the lock too. A node that only
+        // votes runs no service, but may run a job.
+        if !self.gate.possible_holders.is_empty() || self.gate.fencing.has_lost_node {
             self.takeovers.record_grant(name, token, self.gate.lost_at);
         }
     }

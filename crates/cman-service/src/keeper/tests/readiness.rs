@@ -155,6 +155,7 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
         is_held_here: true,
         has_candidate: true,
         has_untried_candidate: true,
+        ..Peers::default()
     };
     assert_eq!(bench.send(Input::Peers(held_here.clone())), []);
     assert_eq!(bench.send(Input::Granted), [PutAddress, Announce]);

@@ -68,6 +68,33 @@ fn a_failing_check_moves_the_service_unless_it_says_busy() {
     }
 }
 
+/// A service that has never worked may be recovering, or have a wrong check (KP-27).
+#[test]
+fn without_a_standby_only_a_program_that_has_worked_and_is_not_busy_is_restarted() {
+    let is_restarted = |mut bench: Bench, status| {
+        run_checks_beside(&mut bench, Standby::Missing, status, seconds(1000)).is_some()
+    };
+
+    assert!(is_restarted(holder(), STATUS_FAILED));
+    assert!(!is_restarted(holder(), STATUS_BUSY));
+    assert!(!is_restarted(new_holder(), STATUS_FAILED));
+}
+
+/// A switch has rebooted, and the check needs the network (KP-27).
+#[test]
+fn checks_that_failed_for_want_of_a_carrier_cause_no_restart() {
+    let mut bench = holder();
+    let fails_for = |bench: &mut Bench, length| {
+        run_checks_beside(bench, Standby::Missing, STATUS_FAILED, seconds(length))
+    };
+    bench.send(Input::Network(Some("no carrier".to_owned())));
+    assert_eq!(fails_for(&mut bench, 20), None);
+
+    bench.send(Input::Network(None));
+    assert_eq!(fails_for(&mut bench, 1), None);
+    assert!(fails_for(&mut bench, 1000).is_some(), "a real hang is still cured");
+}
+
 /// A restart has helped once, and may help again (KP-17).
 #[test]
 fn a_service_that_has_worked_here_moves_even_to_a_node_that_has_failed() {
@@ -135,7 +162,8 @@ fn a_program_that_looks_busy_now_and_then_does_not_hide_its_hang() {
 /// All nodes may have shared the fault, and the holder may be the last one to recover (KP-27).
 #[test]
 fn a_holder_waits_three_check_intervals_after_a_standby_returns() {
-    let mut bench = holder();
+    // A service that had worked would be restarted here.
+    let mut bench = new_holder();
     // For a long time, the check fails and no other node could take over.
     for _ in 0..100 {
         bench.wait_ms(CHECK_INTERVAL_MS);

@@ -36,6 +36,8 @@ fn another_disk_and_an_old_clone_are_refused_until_they_are_accepted() -> Result
     // A standby finds another file system without a failover.
     machines.run(2, "ln -sf shared /dev/db")?;
     machines.run(3, ADD)?;
+    let from_disk = "env -C /srv/db cman --yes service test db";
+    expect_refusal(&machines, 1, from_disk, &["would kill your shell"])?;
     machines.run(2, "ln -sf other /dev/db")?;
     expect_refusal(&machines, 3, "cman --yes service test db", &["not the disk that the service"])?;
     expect_writers(&machines, 1, "n1")?;

@@ -82,14 +82,15 @@ const HANGING: Case = Case {
     },
 };
 
-/// A restart cures the program, but it hangs again as soon as its check has passed. The service
-/// must move each time.
+/// A restart cures the program, but it soon hangs again. The service must move each time.
 const RECURRING_HANG: Case = Case {
     service: "relapsing",
     units: "plain relapsing",
     options: "--unit relapsing --check 'pgrep --runstates S -x relapsing' --check-interval 1",
     test: |cluster| {
         for (holder, successor) in [(1, 2), (2, 1), (1, 2)] {
+            // While the other node backs off, the holder would restart the program itself.
+            cluster.wait_for_standby("relapsing")?;
             cluster.run(holder, "systemctl kill --signal=STOP relapsing")?;
             cluster.expect_only_on(successor, &["relapsing"])?;
             cluster.wait_until_listed("relapsing", &format!("running +n{successor}"))?;

@@ -133,6 +133,30 @@ fn long_troubles_restart_nothing() -> Result<()> {
     })
 }
 
+/// Without a standby, a holder restarts a program that hangs, but none that is merely in trouble
+/// (KP-27).
+#[test]
+#[ignore = "takes minutes"]
+fn without_a_standby_only_a_hang_causes_a_restart() -> Result<()> {
+    SharedDiskPair::test(&[POSTGRESQL], |pair| {
+        expect_no_stop(pair, || {
+            pair.run(1, "cman node drain n2")?;
+            pair.run(1, CRASH_WITH_LONG_RECOVERY)?;
+            sleep(AFTER_TIMEOUTS);
+            pair.run(1, FINISH_RECOVERY)?;
+            pair.expect_service(1, "the recovery", Instant::now(), TIMEOUT)?;
+            pair.database.sit_out(Strain::Rush, AFTER_FAILURES)?;
+            pair.database.sit_out(Strain::Backup, AFTER_TIMEOUTS)?;
+            pair.run(1, "cman node resume n2").map(drop)
+        })?;
+
+        pair.run(1, "cman node drain n2 && pkill -STOP -x postgres")?;
+        pair.expect_service(1, "a hang", Instant::now(), AFTER_TIMEOUTS * 3)?;
+        ensure!(pair.resets() == 0, "a server was reset");
+        Ok(())
+    })
+}
+
 /// cman thaws a frozen file system by itself only when the watchdog would otherwise reset the
 /// machine (KP-43, KP-45).
 #[test]

@@ -155,6 +155,7 @@ fn fencing() -> Vec<Request> {
         ClassicRequest::FenceSettle { node, unknown: Vec::new() },
         ClassicRequest::FenceStart { node, if_lost: true },
         ClassicRequest::FenceState,
+        ClassicRequest::GuardWaits,
         ClassicRequest::GuardFollows { node, within_ms: 0, settings: 0 },
         ClassicRequest::ProposeConfig { base_version: 0, content: "".into() },
         ClassicRequest::GuardDoubts { why: "".into() },

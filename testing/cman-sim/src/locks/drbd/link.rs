@@ -213,13 +213,15 @@ impl Mirror {
     /// `drbdadm attach`: takes the disk back if it works again.
     pub(crate) fn attach(&mut self, world: &mut World, host: usize) {
         let is_flowing = self.is_flowing;
-        let side = &mut self.sides[host];
+        let (side, peer) = self.pair(host);
         if !side.is_up {
             return;
         }
-        // A primary takes a disk back only if it can compare the disk with its peer's, or if the
-        // disk has missed no write.
-        let may_attach = is_flowing || !side.is_primary || !side.lacks_write;
+        // While there is a primary, DRBD takes a disk back only if the peer's is up to date, or if
+        // the disk has missed no write.
+        let has_primary = side.is_primary || (is_flowing && peer.is_primary);
+        let is_peer_current = is_flowing && peer.disk == DiskState::UpToDate;
+        let may_attach = is_peer_current || !has_primary || !side.lacks_write;
         if side.disk == DiskState::Missing && may_attach && side.attach() {
             if is_flowing {
                 self.connect(world);

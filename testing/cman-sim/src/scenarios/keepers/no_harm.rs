@@ -12,7 +12,10 @@ use super::deployed;
 use crate::{
     deployment::{
         layout::Layout,
-        no_harm::SharedProblem::{self, *},
+        no_harm::{
+            SharedProblem::{self, *},
+            Standbys,
+        },
     },
     scenarios::Scenario,
 };
@@ -38,13 +41,28 @@ const CASES: &[(&str, &str, SharedProblem)] = &[
     ("shutdown", "LK-17: all machines shut down", Shutdown),
 ];
 
+/// The same without a standby, where the holder is its own successor.
+const CASES_ALONE: &[(&str, &str, SharedProblem)] = &[
+    ("lone-recovery", "KP-27: a recovery is not restarted", LongRecovery(Busy)),
+    ("lone-overload", "KP-27: a busy program is not restarted", Overload(Busy)),
+    ("lone-full", "KP-27: a full file system causes no restart", FullFileSystem),
+    ("lone-freeze", "KP-27: a backup causes no restart", Freeze),
+    ("lone-failing-check", "KP-27: a wrong check causes no loop", WrongCheck(Unexplained)),
+];
+
 /// Each scenario runs on three nodes that are fenced by their watchdogs.
 pub(super) fn all() -> Vec<Scenario> {
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Guard);
-    let scenario = |&(name, text, problem): &(&str, &'static str, SharedProblem)| {
-        deployed(format!("no-harm-{name}"), text, layout, move |deployment| {
-            deployment.suffer_shared(problem)
-        })
-    };
-    CASES.iter().filter_map(scenario).collect()
+    let mut scenarios = Vec::new();
+    for (cases, standbys) in [(CASES, Standbys::Ready), (CASES_ALONE, Standbys::Drained)] {
+        for &(name, text, problem) in cases {
+            scenarios.extend(deployed(
+                format!("no-harm-{name}"),
+                text,
+                layout,
+                move |deployment| deployment.suffer_shared(problem, standbys),
+            ));
+        }
+    }
+    scenarios
 }

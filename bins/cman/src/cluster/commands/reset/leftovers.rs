@@ -23,13 +23,14 @@ use std::{
 };
 
 /// What the daemon and its helper programs keep in the state directory.
-const STATE_FILES: [&str; 14] = [
+const STATE_FILES: [&str; 15] = [
     "cluster.conf",
     "corosync.conf",
     "state",
     "token",
     "fencing",
     "lineage",
+    "interface",
     "history",
     "outages",
     "overlaps",

@@ -73,6 +73,8 @@ fn notice_what_a_unit_lacks(cluster: &ServiceCluster) -> Result<()> {
     };
     for (setting, obstacle) in [
         ("User=nosuch", "the user nosuch does not exist"),
+        ("Group=nosuch", "the group nosuch does not exist"),
+        ("SupplementaryGroups=further", "the group further does not exist"),
         ("EnvironmentFile=/etc/settings", "/etc/settings does not exist"),
         ("WorkingDirectory=/opt/work", "/opt/work does not exist"),
         ("ExecStartPre=/usr/bin/prepare", "/usr/bin/prepare does not exist"),
@@ -81,14 +83,16 @@ fn notice_what_a_unit_lacks(cluster: &ServiceCluster) -> Result<()> {
         cluster.wait_until_listed("pair", &format!(".*n2: {obstacle}"))?;
     }
 
-    // A missing file is no obstacle if the unit pulls in another one, which may create it. A
-    // missing user still is.
-    set("EnvironmentFile=/etc/settings [Unit] Wants=cron.service")?;
+    // A missing file or user is no obstacle if the unit pulls in another one, which may create it.
+    set("User=nosuch EnvironmentFile=/etc/settings [Unit] Wants=cron.service")?;
     cluster.wait_for_standby("pair")?;
     set("User=nosuch")?;
     cluster.wait_until_listed("pair", ".*n2: the user nosuch")?;
 
-    // systemd creates a dynamic user, and ignores what is marked as optional with `-`.
+    // systemd creates a dynamic user and a directory for the configuration, and ignores what is
+    // marked as optional with `-`.
+    set("ConfigurationDirectory=right WorkingDirectory=/etc/right")?;
+    cluster.wait_for_standby("pair")?;
     set("User=nosuch DynamicUser=yes EnvironmentFile=-/etc/settings WorkingDirectory=-/opt/work")?;
     cluster.wait_for_standby("pair")?;
     set("ExecStartPre=-/usr/bin/prepare")?;
