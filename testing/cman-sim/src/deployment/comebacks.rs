@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     coverage::CoveragePoint,
+    locks::system::RESOURCES,
     scenarios::helpers::{expect, lose_frames, split},
     violation::{Check, Violation},
     witness::withhold_installs,
@@ -204,7 +205,9 @@ impl Deployment<'_> {
 
         // For a moment there are two clusters, against the operator's word (A7). That is too short
         // for a second start of the service.
-        let before = (self.keepers.starts[target.index], self.keepers.machines.fenced.len());
+        let starts = self.keepers.starts[target.index];
+        let fencings = self.keepers.machines.fenced.len();
+        let revived_at = self.world.now;
         self.begin_breach();
         self.world.votes.may_split_brain = true;
         for &host in &others {
@@ -214,10 +217,17 @@ impl Deployment<'_> {
             others.iter().all(|&host| this.world.hosts[host].claims_quorum(this.world.now))
         })?;
         self.heal();
+        self.wait_until(FENCING, |this| this.common_member().is_some())?;
+        // If the others have begun a job meanwhile, its higher token ends all locks of the
+        // survivor, which then stops its service in order (LK-11).
+        let has_rival = others.iter().any(|&host| {
+            (0..RESOURCES).any(|index| self.keepers.began_at(host, index) > revived_at)
+        });
         self.run_for(FENCING)?;
 
-        let after = (self.keepers.starts[target.index], self.keepers.machines.fenced.len());
-        if after != before && !target.service.failback {
+        let may_move = has_rival || target.service.failback;
+        let has_moved = self.keepers.starts[target.index] > starts;
+        if self.keepers.machines.fenced.len() > fencings || (has_moved && !may_move) {
             return self.fail("no harm", "an old fencing has ended the rightful holder".to_owned());
         }
         self.end_breach()
