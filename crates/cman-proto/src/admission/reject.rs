@@ -328,14 +328,15 @@ impl Engine {
             // as they have been upgraded too.
             Objection::Delay | Objection::Unknown | Objection::WireVersion => false,
             Objection::DuplicateNode => true,
-            Objection::Deleted if reject.quorate => true,
-            Objection::Deleted | Objection::OtherConfig => {
-                // This node ends only after the two have had time to exchange their configurations.
-                // That time starts with the first rejection, even if its sender has no quorum.
+            _ if !reject.quorate => false,
+            Objection::Deleted | Objection::Disallowed => true,
+            // This node ends only after the two have had time to exchange their configurations.
+            // That time starts only now, because a sender without quorum may be ignored or fall
+            // silent.
+            Objection::OtherConfig => {
                 let since = self.record_config_rejection(now, reject.ours);
-                reject.quorate && !self.is_exchanging_config(now, since)
+                !self.is_exchanging_config(now, since)
             }
-            Objection::Disallowed => reject.quorate,
         }
     }
 
