@@ -12,6 +12,7 @@ use super::{
     Deployment,
     half_broken::{CHANGE_SETTLES, FAILED_CHECKS, FENCING, Fault, START, STOP, Target, seconds},
     layout::one_of,
+    recurring_hang::BACK_OFF_MAX,
 };
 use crate::{
     coverage::CoveragePoint,
@@ -22,8 +23,6 @@ use crate::{
 };
 
 const SERVED: &str = "served by a healthy node";
-/// The longest pause of a node after a failure of the service (KP-17).
-const BACK_OFF_MAX: Duration = seconds(300);
 /// After this many crashes, the node of the last one pauses for minutes.
 const CRASHES: usize = 9;
 /// A stall that the default tolerance covers, and the time from one to the next.
@@ -142,8 +141,8 @@ impl Deployment<'_> {
         self.shut_down(third)?;
         self.kill_machine(third);
 
-        let stop_time = self.conf(holder).and_then(|conf| conf.parsed.config.guard.clone());
-        let seconds = stop_time.map_or(0, |guard| guard.stop_time.as_secs());
+        let guard = self.conf(holder).and_then(|conf| conf.parsed.config.guard.clone());
+        let seconds = guard.map_or(0, |guard| guard.stop_time.as_secs());
         let element = |seconds| format!("<guard stop_time=\"{seconds}\"");
         self.replace(holder, &element(seconds), &element(if seconds == 2 { 6 } else { 2 }))?;
         self.run_for(CHANGE_SETTLES)?;

@@ -392,8 +392,7 @@ impl Deployment<'_> {
     /// *back-off*, in which a node leaves a failed service to the others, is pointless without
     /// another node, so the service must be restarted at once.
     fn crash_on_last_node(&mut self, target: &Target) -> Check {
-        let mut others = self.living_hosts();
-        others.retain(|host| *host != target.holder);
+        let others = self.other_hosts(target.holder);
         for &host in &others {
             self.drain(target.holder, host)?;
         }

@@ -188,8 +188,10 @@ impl Deployment<'_> {
         self.world.coverage.count_one(CoveragePoint::SharedProblems);
         self.world.log(target.holder, || format!("holds {} at {problem:?}", target.service.name));
 
-        let mut drained = self.other_hosts(target.holder);
-        drained.retain(|_| standbys == Standbys::Drained);
+        let drained = match standbys {
+            Standbys::Ready => Vec::new(),
+            Standbys::Drained => self.other_hosts(target.holder),
+        };
         for &host in &drained {
             self.drain(target.holder, host)?;
         }

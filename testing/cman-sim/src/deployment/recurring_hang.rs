@@ -23,7 +23,7 @@ const HANGS_AFTER: Duration = seconds(15);
 /// them.
 const BACK_OFFS: [Duration; 5] = [seconds(10), seconds(20), seconds(40), seconds(80), seconds(160)];
 /// The longest back-off. Earlier rounds may already have brought a node to it.
-const BACK_OFF_MAX: Duration = seconds(300);
+pub(super) const BACK_OFF_MAX: Duration = seconds(300);
 
 impl Deployment<'_> {
     /// Runs the round. If no service suits it, `victim` gets a series of ordinary faults instead.
