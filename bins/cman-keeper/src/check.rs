@@ -20,7 +20,7 @@ use cman_service::{
     Work,
     check_result::{self, CheckFailure, CheckResult, FailureKind},
 };
-use cman_types::{secret::secrets_within, text::one_line};
+use cman_types::{Instant, secret::secrets_within, text::one_line};
 use std::{io, net::IpAddr, process::Command, time::Duration};
 
 /// The shell script that runs the command of a check. It takes the command from the environment,
@@ -29,8 +29,14 @@ use std::{io, net::IpAddr, process::Command, time::Duration};
 const SCRIPT: &str =
     r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; eval "unset CMAN_CHECK; $CMAN_CHECK""#;
 
-/// How much of a check's standard error is kept.
-const OUTPUT_BYTES_MAX: usize = 2048;
+/// How much of a check's standard error is read, how much of that is logged, and how much of its
+/// last line is shown in the status.
+const OUTPUT_BYTES_MAX: usize = 64 << 10;
+const LOGGED_CHARS_MAX: usize = 2048;
+const SHOWN_CHARS_MAX: usize = 160;
+/// A check may word each failure differently, for example with the time in it. Every new text
+/// reaches all nodes and their logs, so a text stays for at least this long.
+const TEXT_LIFETIME_MIN: Duration = Duration::from_secs(10);
 
 /// How one run of a check has ended.
 #[derive(Debug)]
@@ -142,6 +148,8 @@ pub(crate) struct Runs {
     current: Option<(u64, Waker)>,
     /// The output of the last run if it failed, so that the same text is not logged again.
     output: String,
+    /// The failure that is being reported, and since when.
+    reported: Option<(CheckFailure, Instant)>,
 }
 
 impl Runs {
@@ -166,6 +174,19 @@ impl Runs {
     /// Records that the run with this number has ended. Returns false if it is not the current run.
     pub(crate) fn finish(&mut self, number: u64) -> bool {
         self.current.take_if(|(own, _)| *own == number).is_some()
+    }
+
+    /// The result to report for a run. See [`TEXT_LIFETIME_MIN`].
+    pub(crate) fn steadied(&mut self, now: Instant, result: &CheckResult) -> CheckResult {
+        let Err(failure) = result else {
+            self.reported = None;
+            return Ok(());
+        };
+        self.reported.take_if(|(reported, since)| {
+            let may_reword = now.since(*since) >= TEXT_LIFETIME_MIN;
+            reported.kind != failure.kind || (may_reword && reported != failure)
+        });
+        Err(self.reported.get_or_insert_with(|| (failure.clone(), now)).0.clone())
     }
 
     /// Returns the output of a failed run, unless it is empty or the previous run failed with the
@@ -196,17 +217,42 @@ pub(crate) fn run_command(
         starts_daemons: false,
     };
     let (status, output) = child::run(&mut shell, options);
+    let output = child::hide(&output, secrets_within(command).chain(passwords_in_options(command)));
 
+    let last_line = output.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
     let result = match status {
-        Ok(status) => check_result::of_status(status),
+        Ok(status) => check_result::of_status(status, &squeezed(last_line, SHOWN_CHARS_MAX)),
         Err(error @ child::Error::Timeout(_)) => {
             Err(CheckFailure::new(FailureKind::TimedOut, error.to_string()))
         }
         Err(error) => Err(CheckFailure::new(FailureKind::Unexplained, error.to_string())),
     };
 
-    let output = child::hide(&output, secrets_within(command));
-    Outcome { result, output: one_line(&Vec::from_iter(output.split_whitespace()).join(" ")) }
+    Outcome { result, output: squeezed(&output, LOGGED_CHARS_MAX) }
+}
+
+/// The beginning of a text as one printable line.
+fn squeezed(text: &str, chars_max: usize) -> String {
+    let line = one_line(&Vec::from_iter(text.split_whitespace()).join(" "));
+    line.chars().take(chars_max).collect()
+}
+
+/// The passwords that common clients take without naming them so: `redis-cli -a`, `mariadb -p`,
+/// `curl -u`, and the token of an HTTP header.
+fn passwords_in_options(command: &str) -> impl Iterator<Item = &str> {
+    let words: Vec<_> =
+        command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+    let mut passwords = Vec::new();
+    for (&word, next) in words.iter().zip(words.iter().skip(1).chain([&""])) {
+        passwords.extend(match word {
+            "-a" | "--pass" | "Bearer" | "Basic" => Some(*next),
+            "-u" | "--user" => next.split_once(':').map(|(_, password)| password),
+            // Other clients take a port with `-p`.
+            _ => word.strip_prefix("-p").filter(|rest| rest.parse::<u16>().is_err()),
+        });
+    }
+    // A very short word would hide parts of every sentence.
+    passwords.into_iter().filter(|password| password.len() > 2)
 }
 
 #[cfg(test)]
@@ -231,7 +277,10 @@ mod tests {
         let never = Waker::new().unwrap();
         assert_eq!(result("test $CMAN_SERVICE = web", &never), Ok(()));
         assert_eq!(result("exit 7", &never), Err("status 7".to_owned()));
-        assert_eq!(result("sytemctl", &never), Err("status 127, command not found".to_owned()));
+        assert_eq!(
+            result("sytemctl 2>&-", &never),
+            Err("status 127, command not found".to_owned())
+        );
         assert_eq!(result("kill -9 $$", &never), Err("signal 9".to_owned()));
     }
 
@@ -327,7 +376,33 @@ mod tests {
         assert_eq!(output(r#"printf '%s="x y"' PGPASSWORD >&2"#), r#"PGPASSWORD="***""#);
         assert!(!output("printf '\\033[2J' >&2").contains('\x1b'));
         let flood = output("yes word >&2");
-        assert!(flood.ends_with("word ...") && flood.len() < 2 * OUTPUT_BYTES_MAX);
+        assert!(flood.starts_with("word word") && flood.len() <= LOGGED_CHARS_MAX);
+    }
+
+    #[test]
+    fn a_failure_is_given_in_the_last_line_of_the_check() {
+        let text = |command| result(command, &Waker::new().unwrap()).unwrap_err();
+        assert_eq!(
+            text("seq 2000 >&2; printf 'no primary.\\n\\n' >&2; exit 199"),
+            "no primary (status 199)"
+        );
+        assert_eq!(text("exit 198"), "status 198");
+
+        let traced = text("set -x; false -a hush1 -phush2 -u admin:hush3 -p5432");
+        assert_eq!(traced, "+ false -a *** -p*** -u admin:*** -p5432 (status 1)");
+    }
+
+    #[test]
+    fn a_text_that_keeps_changing_is_reported_only_now_and_then() {
+        let mut runs = Runs::default();
+        let mut report = |after, words| {
+            let result = check_result::of_status(1, words);
+            runs.steadied(Instant::ZERO + after, &result).unwrap_err().text
+        };
+
+        assert_eq!(report(Duration::ZERO, "lag 1"), "lag 1 (status 1)");
+        assert_eq!(report(TEXT_LIFETIME_MIN / 2, "lag 2"), "lag 1 (status 1)");
+        assert_eq!(report(TEXT_LIFETIME_MIN, "lag 3"), "lag 3 (status 1)");
     }
 
     #[test]

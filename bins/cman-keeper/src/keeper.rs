@@ -45,6 +45,8 @@ use std::{collections::BTreeSet, fs, sync::mpsc::Sender, thread, time::Duration}
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
+/// The same while this node is only a standby. The grant of a lock wakes the keeper at once.
+const STANDBY_TICK: Duration = Duration::from_millis(500);
 /// How often a keeper without services checks the guard, which feeds the watchdog. Other programs
 /// may rely on the guard too.
 const IDLE_TICK: Duration = Duration::from_secs(2);
@@ -261,7 +263,10 @@ impl Keeper {
             let services = self.slots.iter().map(|slot| &slot.service);
             self.timer.set(now + self.reconciler.longest_pause(services, lease_left));
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
-            times.chain(lease_end).fold(now + TICK, Instant::min)
+            let is_standby = self.slots.iter().all(|slot| slot.service.is_at_rest())
+                && self.reconciler.next_sweep().is_none();
+            let tick = if is_standby { STANDBY_TICK } else { TICK };
+            times.chain(lease_end).fold(now + tick, Instant::min)
         };
 
         let timeout = Timespec::try_from(end.since(now)).ok();

@@ -209,11 +209,11 @@ impl Slot {
         };
 
         let Ok(outcome) = outcome else { return self.report_no_result(probe) };
+        let result = runs.steadied(clock::now(), &outcome.result);
         if let Some(output) = runs.new_failure_output(outcome) {
             self.log(&format!("the {name} wrote: {output}"));
         }
 
-        let result = outcome.result.clone();
         let input = match probe {
             ProbeKind::Readiness => Input::ReadyChecked(result),
             _ => Input::Checked(result),

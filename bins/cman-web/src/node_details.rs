@@ -1,14 +1,11 @@
 //! Collects the details that the status page shows for each node, in addition to the [`Overview`]
 //! of the cluster: its addresses, votes and release, and a few words on its fencing.
 
-use cman_client::{
-    Connection,
-    ipc::{
-        NodeStatus,
-        classic::{FencingState, OpenFencing},
-        diagnosis::Redundancy,
-        fencing::{NodeFencing, Standing},
-    },
+use cman_client::ipc::{
+    NodeStatus,
+    classic::{FencingState, OpenFencing},
+    diagnosis::Redundancy,
+    fencing::{NodeFencing, Standing},
 };
 use cman_overview::Overview;
 use cman_types::NodeId;
@@ -28,32 +25,24 @@ pub(crate) struct Details {
 }
 
 /// The details by node id.
-pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32, Details> {
-    // The page is still useful without these details.
-    let status = daemon.fencing_status().ok();
-    let open = daemon.open_fencings().unwrap_or_default();
+pub(crate) fn of(overview: &Overview) -> BTreeMap<u32, Details> {
     let details = |node: &NodeStatus| {
-        let fencing = status.as_ref().and_then(|status| status.of(node.id));
+        let fencing = overview.fencing.iter().find(|fencing| fencing.node == node.id);
         let announced = overview.releases.iter().find(|known| known.node == node.id);
         let own = (node.id == overview.status.node).then_some(&overview.status.daemon.release);
         Details {
             addresses: node.addresses.clone(),
             votes: node.votes,
             release: announced.map(|known| &known.release).or(own).cloned(),
-            fencing: fencing.and_then(|fencing| fencing_text(fencing, &open, overview)),
+            fencing: fencing.and_then(|fencing| fencing_text(fencing, overview)),
             guard_ms: fencing.and_then(|fencing| fencing.guard_ms),
         }
     };
     overview.nodes.iter().map(|node| (node.id.get(), details(node))).collect()
 }
 
-/// Says whether a member could be fenced, or how far the fencing of an absent node has got. `open`
-/// lists the fencings that have not been completed.
-fn fencing_text(
-    fencing: &NodeFencing,
-    open: &[OpenFencing],
-    overview: &Overview,
-) -> Option<&'static str> {
+/// Says whether a member could be fenced, or how far the fencing of an absent node has got.
+fn fencing_text(fencing: &NodeFencing, overview: &Overview) -> Option<&'static str> {
     let redundancy = &overview.diagnosis.redundancy;
     match fencing.standing {
         Standing::Member if fencing.is_fenced_member => Some("fenced, but runs"),
@@ -61,7 +50,7 @@ fn fencing_text(
         Standing::Member if redundancy.members.len() < 2 => None,
         Standing::Member => Some(readiness(redundancy, fencing.node)),
         _ => {
-            let open = open.iter().find(|open| open.node == fencing.node);
+            let open = overview.open_fencings.iter().find(|open| open.node == fencing.node);
             progress(fencing, open, overview.status.quorum.quorate)
         }
     }

@@ -101,8 +101,12 @@ pub(crate) async fn respond<B>(
         "/page.css" => (CSS, include_str!("page/page.css").to_owned()),
         "/page.js" => (SCRIPT, include_str!("page/page.js").to_owned()),
         "/now" => (JSON, reader.latest().await.now.clone()),
-        "/past" => (JSON, reader.latest().await.past.clone()),
-        "/history" => (JSON, reader.latest().await.history.clone()),
+        path @ ("/past" | "/history") => {
+            let snapshot = reader.latest().await;
+            let body = if path == "/past" { &snapshot.past } else { &snapshot.history };
+            let Some(body) = body else { return refusal(StatusCode::SERVICE_UNAVAILABLE) };
+            (JSON, body.clone())
+        }
         _ => return refusal(StatusCode::NOT_FOUND),
     };
     response(StatusCode::OK, content_type, body)

@@ -11,7 +11,7 @@ use cman_overview::{
     json::{Json, ProblemJson},
     service_history::ServiceHistory,
 };
-use jiff::Zoned;
+use jiff::{Timestamp, Zoned};
 use serde::Serialize;
 use serde_json::json;
 use std::{
@@ -33,9 +33,10 @@ pub(crate) struct Snapshot {
     /// The present state as a [`Now`], or the reason why it could not be read.
     pub(crate) now: String,
     /// Past changes of the members and of quorum. The page requests it again only after a change.
-    pub(crate) past: String,
+    /// `None` without a daemon.
+    pub(crate) past: Option<String>,
     /// When and where each service has run, by its name. The page requests this along with `past`.
-    pub(crate) history: String,
+    pub(crate) history: Option<String>,
 }
 
 /// The source of snapshots, which all connections share.
@@ -85,7 +86,7 @@ impl Cache {
             }
             Err(error) => {
                 let now = json!({ "error": error.to_string() }).to_string();
-                Snapshot { now, past: "[]".to_owned(), history: "{}".to_owned() }
+                Snapshot { now, past: None, history: None }
             }
         }
     }
@@ -105,6 +106,8 @@ struct Now<'a> {
     details: BTreeMap<u32, node_details::Details>,
     /// The page shows the times of this machine, as the texts of the overview do.
     utc_offset_s: i32,
+    /// The time on this machine, because the clock of the browser may be wrong.
+    at_ms: i64,
     changed_at_ms: Option<u64>,
     /// Changes whenever the page should fetch `past` and `history` again. It is a string, because
     /// JavaScript would round the number.
@@ -124,7 +127,7 @@ struct MeasuredPath {
 fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
     let mut overview = Overview::read(&mut daemon)?;
     // Any local user can open the page, and the log of a unit may contain secrets.
-    for failure in overview.forecast.services.iter_mut().flat_map(|service| &mut service.failures) {
+    for failure in overview.state.services.iter_mut().flat_map(|service| &mut service.failures) {
         failure.log.clear();
     }
     let verdict = overview.verdict();
@@ -146,8 +149,9 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
             .map(|problem| ProblemJson::new(problem, &overview.nodes))
             .collect(),
         node: overview.status.node.get(),
-        details: node_details::read(&mut daemon, &overview),
+        details: node_details::of(&overview),
         utc_offset_s: Zoned::now().offset().seconds(),
+        at_ms: Timestamp::now().as_millisecond(),
         changed_at_ms: past.last().map(|change| change.at_ms),
         revision: overview.events.last().map(|event| {
             // Records of outages may arrive from other nodes without an event, so their times are
@@ -158,15 +162,16 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
         }),
         paths: overview.paths.iter().map(path).collect(),
     };
-    let history: BTreeMap<_, _> = ServiceHistory::all(&overview)
+    let history: BTreeMap<_, _> = overview
+        .services
         .iter()
-        .map(|history| (history.service.clone(), history.json(&overview.nodes)))
+        .map(|service| (&service.name, ServiceHistory::of(&overview, &service.name).json()))
         .collect();
 
     let snapshot = Snapshot {
         now: json!(now).to_string(),
-        past: json!(past).to_string(),
-        history: json!(history).to_string(),
+        past: Some(json!(past).to_string()),
+        history: Some(json!(history).to_string()),
     };
     Ok((daemon, snapshot))
 }

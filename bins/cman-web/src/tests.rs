@@ -9,8 +9,8 @@ use crate::{
 use cman_client::{
     fake_daemon::{self, FakeDaemon},
     ipc::{
-        Message, NetworkPathsReply, NodeStatus, NodesReply, Reply, Request as DaemonRequest,
-        StatusReply, forecast::Assessment, nodes::NodeState, status::QuorumStatus,
+        Message, NodeStatus, Reply, Request as DaemonRequest, StatusReply, nodes::NodeState,
+        status::QuorumStatus,
     },
 };
 use cman_types::NodeId;
@@ -65,21 +65,11 @@ impl WebServer {
         let status_requests = Arc::<AtomicUsize>::default();
         let counted = Arc::clone(&status_requests);
         let daemon = FakeDaemon::start(run_dir.path(), move |request| {
-            vec![Message::Reply(match request {
-                DaemonRequest::Status => {
-                    counted.fetch_add(1, Ordering::Relaxed);
-                    Reply::Status(Box::new(status()))
-                }
-                DaemonRequest::Nodes => Reply::Nodes(NodesReply { nodes: vec![node()] }),
-                DaemonRequest::NetworkPaths => Reply::NetworkPaths(NetworkPathsReply::default()),
-                DaemonRequest::Assessment => {
-                    let diagnosis = fake_daemon::diagnosis(&status(), &[node()]);
-                    Reply::Assessment(Box::new(Assessment { diagnosis, ..Assessment::default() }))
-                }
-                DaemonRequest::Releases => Reply::Releases(Vec::new()),
-                DaemonRequest::Outages => Reply::Outages(Vec::new()),
-                _ => Reply::Done,
-            })]
+            if !matches!(request, DaemonRequest::ClusterState { .. }) {
+                return vec![Message::Reply(Reply::Done)];
+            }
+            counted.fetch_add(1, Ordering::Relaxed);
+            fake_daemon::state_reply(&fake_daemon::cluster_state(status(), vec![node()]))
         });
         Self {
             access: Access::new("127.0.0.1:0".parse().unwrap(), None).unwrap(),

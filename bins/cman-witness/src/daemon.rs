@@ -27,7 +27,7 @@ use std::{
     thread,
 };
 
-const PROGRAM: &str = "cman-witness";
+pub(crate) const PROGRAM: &str = "cman-witness";
 
 /// A connection to the local daemon. The witness's vote for this node ends when the connection
 /// closes, unless the last record of the log names only this node. No other node can get the vote

@@ -9,13 +9,13 @@
 
 use crate::{
     Result,
-    daemon::Daemon,
+    daemon::{Daemon, PROGRAM},
     health::Names,
     log,
     session::Session,
     trial::{self, Abandoned},
 };
-use cman_client::Error;
+use cman_client::{Connection, Error, Socket};
 use cman_config::{Parsed, WitnessConfig};
 use cman_types::{ConfigId, witness::Question};
 use cman_witness_log::{ProblemKind, Report};
@@ -23,8 +23,10 @@ use std::{path::Path, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
-/// How often a program without work looks for a new configuration.
-const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// A program without work sleeps until the daemon reports an event. The question may change only
+/// after that, so it then looks again after a pause that doubles within these limits.
+const IDLE_PAUSE_MIN: Duration = Duration::from_millis(50);
+const IDLE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A cache of the configuration that the daemon is using. It is empty until
 /// [`Self::fetch_question`] fills it.
@@ -65,12 +67,19 @@ impl InForce {
     /// Blocks until the settings of the witness differ from the cached ones.
     fn wait_for_change(&mut self, daemon: &Daemon) -> Result<()> {
         let before = self.witness.clone();
+        let mut events = Connection::open(&daemon.run_dir, Socket::Admin, PROGRAM)?.subscribe()?;
+        let mut pause = IDLE_PAUSE_MIN;
         loop {
             self.fetch_question(daemon)?;
             if self.witness != before {
                 return Ok(());
             }
-            thread::sleep(IDLE_INTERVAL);
+            pause = match events.next_within(Some(pause)) {
+                Ok(Some(_)) => IDLE_PAUSE_MIN,
+                Ok(None) => return Err(Error::Closed.into()),
+                Err(Error::TimedOut { .. }) => (pause * 2).min(IDLE_PAUSE_MAX),
+                Err(error) => return Err(error.into()),
+            };
         }
     }
 }

@@ -6,6 +6,7 @@
 //! one link. If all paths between two members fail, a third member relays their traffic.
 
 use crate::engine::EngineHandle;
+use bytes::Bytes;
 use cman_config::Config;
 use cman_diagnosis::{
     Announced,
@@ -14,7 +15,7 @@ use cman_diagnosis::{
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
-use cman_types::NodeId;
+use cman_types::{Instant, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The last announcement of each node, including this one.
@@ -24,6 +25,8 @@ pub(crate) struct Announcements {
     /// Why nodes have left of their own accord. An entry is kept when its node is no longer a
     /// member, until that node announces something again.
     withdrawals: Lock<BTreeMap<NodeId, String>>,
+    /// What this node has last given to the engine, unless that has failed.
+    sent: Lock<Bytes>,
 }
 
 impl Announcements {
@@ -63,9 +66,17 @@ impl Announcements {
             announcement.release.get_or_insert_with(|| env!("CARGO_PKG_VERSION").to_owned());
             change(announcement);
             self.note_withdrawal(own, announcement);
-            announcement.encode().into()
+            Bytes::from(announcement.encode())
         };
-        if let Ok(Err(error)) = engine.run_command(Command::Announce { value }).await {
+        if *self.sent.lock() == value {
+            return;
+        }
+        *self.sent.lock() = value.clone();
+        let result = engine.run_command(Command::Announce { value }).await;
+        if !matches!(result, Ok(Ok(()))) {
+            self.sent.lock().clear();
+        }
+        if let Ok(Err(error)) = result {
             tracing::warn!("other nodes do not see the state of this one: {error}");
         }
     }
@@ -76,6 +87,10 @@ impl Announcements {
             Some(NodeRelease { node, release: announcement.release.clone()? })
         };
         self.latest.lock().iter().filter_map(release).collect()
+    }
+
+    pub(crate) fn member_since(&self, node: NodeId) -> Option<u64> {
+        self.latest.lock().get(&node)?.member_since
     }
 
     /// For each other member, the digest of its list of overlaps, or `None` if it knows of none. An
@@ -160,10 +175,26 @@ impl Announcements {
     }
 }
 
+/// Whether a member is alive although no probe reaches it. A dead node answers no probe either, so
+/// that is certain only once it has outlasted the timeout after which the others would remove it.
+pub(crate) fn is_behind_relay(
+    now: Instant,
+    status: &node::Status,
+    node: &node::NodeStatus,
+) -> bool {
+    let has_been_down =
+        |path: &node::PathStatus| path.is_down() && now.since(path.since) > status.timing.token;
+    node.relayed
+        || (status.working && !node.paths.is_empty() && node.paths.iter().all(has_been_down))
+}
+
 /// The paths from this node to other members that are down.
-pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
+pub(crate) fn failed_paths(now: Instant, status: &node::Status) -> BTreeSet<FailedPath> {
     let mut failed = BTreeSet::new();
-    for node in status.nodes.iter().filter(|node| node.member.is_some()) {
+    let is_alive = |node: &node::NodeStatus| {
+        node.paths.iter().any(|path| path.works) || is_behind_relay(now, status, node)
+    };
+    for node in status.nodes.iter().filter(|node| node.member.is_some() && is_alive(node)) {
         for path in node.paths.iter().filter(|path| path.is_down()) {
             failed.insert(FailedPath { node: node.id, link: path.link });
         }

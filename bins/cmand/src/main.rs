@@ -31,6 +31,7 @@
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`state_dir`] | the directory whose files survive a restart |
 //! | [`clients`] | the permissions, limits and send queues of clients |
+//! | [`ticks`] | the pace of periodic tasks |
 //! | [`blocking`] | runs work that may block in another thread |
 //! | [`log`] | the log |
 #![forbid(unsafe_code)]
@@ -53,6 +54,7 @@ mod log;
 mod start;
 mod start_error;
 mod state_dir;
+mod ticks;
 
 use client_thread::systemd::Systemd;
 use engine::{Outcome, companion};

@@ -14,12 +14,9 @@ mod quorum_device;
 
 use crate::{error::Error, events::Events, wire::Wire};
 use cman_ipc::{
-    Channel, ClassicRequest, ErrorCode, Event, EventMessage, ListedGroup, Message,
-    NetworkPathsReply, NodesReply, Reply, Request, StatusReply, Welcome,
-    classic::DeviceStatus,
-    nodes::NodeRelease,
-    paths,
-    reply::{DaemonMetrics, VersionReply},
+    Channel, ClassicRequest, ClusterState, ErrorCode, Event, EventMessage, ListedGroup, Message,
+    NetworkPathsReply, NodesReply, Reply, Request, StatusReply, Welcome, classic::DeviceStatus,
+    paths, reply::VersionReply,
 };
 use cman_types::NodeId;
 use std::{
@@ -166,19 +163,20 @@ impl Connection {
         }
     }
 
-    /// The daemon's counters of messages, since the current view began.
-    pub fn daemon_metrics(&mut self) -> Result<DaemonMetrics, Error> {
-        match self.request(Request::DaemonMetrics)? {
-            Reply::DaemonMetrics(counters) => Ok(counters),
-            _ => Err(Error::Unexpected),
-        }
-    }
-
-    /// Which release of cman each member runs. A member that has just joined may be missing.
-    pub fn releases(&mut self) -> Result<Vec<NodeRelease>, Error> {
-        match self.request(Request::Releases)? {
-            Reply::Releases(releases) => Ok(releases),
-            _ => Err(Error::Unexpected),
+    /// Everything that the daemon knows about the cluster, at one instant. Unless
+    /// `measures_paths` is set, a cluster with a single link has no measurements of its paths.
+    pub fn cluster_state(&mut self, measures_paths: bool) -> Result<ClusterState, Error> {
+        self.send(Request::ClusterState { measures_paths })?;
+        let (events, mut reply) = self.receive_events()?;
+        let mut bytes = Vec::new();
+        loop {
+            let Reply::ClusterState(chunk) = reply else { return Err(Error::Unexpected) };
+            bytes.extend(chunk.bytes);
+            if chunk.last {
+                let state = ClusterState::decode(&bytes).ok_or(Error::Unexpected)?;
+                return Ok(ClusterState { events, ..state });
+            }
+            reply = self.receive_reply(Some(self.reply_timeout))?;
         }
     }
 

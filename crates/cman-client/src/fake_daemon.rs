@@ -5,15 +5,15 @@
 //! daemon pairs by a *ticket*. The test can send events to such clients, or disconnect them.
 
 use cman_ipc::{
-    Decoder, GroupConfig, GroupEvent, GroupMessage, ListedGroup, Message, NodeStatus, Reply,
-    Request, StatusReply, Welcome,
+    ClusterState, Decoder, GroupConfig, GroupEvent, GroupMessage, ListedGroup, Message, NodeStatus,
+    Reply, Request, StatusReply, Welcome,
     diagnosis::{Diagnosis, Redundancy, VoteCount},
     encode,
     hello::{Channel, Session, Ticket, VERSIONS},
     nodes::NodeState,
     paths,
     problems::{Problem, ProblemCode},
-    reply::GroupListChunk,
+    reply::{FileChunk, GroupListChunk},
     status::{
         DaemonStatus, LeasePromise, LinkStatus, QuorumStatus, RejectedDatagrams, State, ViewStatus,
     },
@@ -227,10 +227,18 @@ pub fn member_node(id: NodeId, name: &str) -> NodeStatus {
     }
 }
 
-/// A diagnosis that fits this status and these nodes. Each alarm of the status becomes a problem
+/// The answer to a request for this state.
+#[must_use]
+pub fn state_reply(state: &ClusterState) -> Vec<Message> {
+    let chunk = FileChunk { bytes: state.encode(), last: true };
+    let events = state.events.iter().cloned().map(Message::Event);
+    events.chain([Message::Reply(Reply::ClusterState(chunk))]).collect()
+}
+
+/// A state that fits this status and these nodes. Each alarm of the status becomes a problem
 /// with the code `other`.
 #[must_use]
-pub fn diagnosis(status: &StatusReply, nodes: &[NodeStatus]) -> Diagnosis {
+pub fn cluster_state(status: StatusReply, nodes: Vec<NodeStatus>) -> ClusterState {
     let problems = status.alarms.iter().map(|alarm| Problem::new(ProblemCode::Other, alarm));
     let members = nodes.iter().filter(|node| node.state == NodeState::Member);
     let (members, votes): (_, Vec<u32>) = members.map(|node| (node.id, node.votes)).unzip();
@@ -240,7 +248,8 @@ pub fn diagnosis(status: &StatusReply, nodes: &[NodeStatus]) -> Diagnosis {
     let needed = status.quorum.needed.saturating_sub(device_votes);
     let counts = vec![VoteCount { votes, needed }];
     let redundancy = Redundancy { members, counts, ..Redundancy::default() };
-    Diagnosis { problems: problems.collect(), redundancy, ..Diagnosis::default() }
+    let diagnosis = Diagnosis { problems: problems.collect(), redundancy, ..Diagnosis::default() };
+    ClusterState::new(status, nodes, diagnosis)
 }
 
 fn accept_all(listener: &UnixListener, answer: &Arc<Answer>, connections: &Arc<TicketConnections>) {

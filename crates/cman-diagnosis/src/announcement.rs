@@ -32,6 +32,7 @@ const WAITS: u8 = 6;
 const OUTAGES: u8 = 7;
 const WITHDRAWAL: u8 = 8;
 const OVERLAPS: u8 = 9;
+const MEMBER_SINCE: u8 = 10;
 
 /// A network link over which the announcing node cannot reach another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -97,6 +98,9 @@ pub struct Announcement {
     pub withdrawal: Option<String>,
     /// What it knows about services that have run on two nodes at once.
     pub overlaps: Option<SharedOverlaps>,
+    /// When it last joined the cluster, in nanoseconds since 1970. A node that has joined later
+    /// could not tell.
+    pub member_since: Option<u64>,
 }
 
 impl Announcement {
@@ -132,6 +136,9 @@ impl Announcement {
         if let Some(overlaps) = &self.overlaps {
             write_tagged(OVERLAPS, &Rest(&overlaps.encode()), &mut bytes);
         }
+        if let Some(since) = &self.member_since {
+            write_tagged(MEMBER_SINCE, since, &mut bytes);
+        }
         bytes
     }
 
@@ -149,6 +156,7 @@ impl Announcement {
                 .required(OUTAGES)
                 .ok()
                 .and_then(|Rest(bytes)| SharedOutages::decode(bytes)),
+            member_since: values.required(MEMBER_SINCE).ok(),
             withdrawal: values.required(WITHDRAWAL).ok(),
             overlaps: values
                 .required(OVERLAPS)

@@ -3,13 +3,14 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `observations` | the input, and [`assess`], from which clients judge the cluster |
+//! | `observations` | the input, and [`cluster_state`], from which clients judge the cluster |
 //! | [`alarms`] | the problems of votes, fencing, the witness, services and GFS2 |
 //! | `long_waits`, [`maintenance`] | what a long timeout delays |
 //! | `redundancy` | which nodes, votes and fence methods could be relied on now |
 //! | `services` | where each service runs, or why nowhere |
-//! | `outlook`, `forecast` | which problems will end by themselves, and when |
+//! | `outlook` | which problems will end by themselves, and when |
 //! | [`outages`] | the record of each time in which a service did not work |
+//! | [`jobs`] | which runs of jobs were lost |
 //! | [`overlaps`] | the record of each service that has run on two nodes at once |
 //! | [`announcement`] | what each daemon tells the others about itself |
 //! | [`checked_line`] | the lines in which those records are stored |
@@ -21,7 +22,7 @@ pub mod alarms;
 pub mod announcement;
 pub mod checked_line;
 pub mod departure;
-mod forecast;
+pub mod jobs;
 pub mod last_departure;
 mod long_waits;
 pub mod maintenance;
@@ -34,11 +35,10 @@ pub mod replies;
 mod services;
 
 pub use long_waits::{LongWaits, Waits};
-pub use observations::{Announced, Machine, Observations, assess, diagnosis};
-pub use outlook::{pending_fencings, quorum_outlook};
+pub use observations::{Announced, Machine, Observations, cluster_state, diagnosis};
 use redundancy::has_taken_part;
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
-pub use services::{assess_services, current_locks};
+pub use services::current_locks;
 
 use core::time::Duration;
 

@@ -15,6 +15,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// A network outage may concern all members. At most this many get an alarm of each kind.
 const NAMED_MAX: usize = 8;
+/// A member that has been silent for less than this has probably just lost some heartbeats.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The waits of one member. A wait that is not running has the length zero.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -83,16 +85,12 @@ impl LongWaits {
             ..Waits::default()
         };
 
-        // With normal timeouts, a late member is removed so soon that it needs no alarm.
+        // With long timeouts, a late member is reported at once.
         let has_long_timeouts =
             all.is_extended || !all.normal_in().is_zero() || !own_waits.normal_in.is_zero();
-        // A cluster that is configured to tolerate interruptions has a longer timeout all the time.
-        // There, a member gets an alarm once the base timeout would have removed it. Suppose that
-        // the tolerance raises the timeout from 2 s to 10 s. After 2 s of silence, the time until
-        // the removal falls below the 8 s that were added.
-        let added_by_tolerance = status.timing.token.saturating_sub(status.timing.base_token);
-        let stays_by_tolerance = patience.removal_in < added_by_tolerance;
-        if (has_long_timeouts || stays_by_tolerance) && !patience.late.is_empty() {
+        // Otherwise a member is reported after a silence of `SILENCE_MIN`.
+        let silence = status.timing.token.saturating_sub(patience.removal_in);
+        if (has_long_timeouts || silence >= SILENCE_MIN) && !patience.late.is_empty() {
             own_waits.late = patience.late.clone();
             own_waits.removal_in = patience.removal_in;
         }
@@ -133,8 +131,12 @@ impl LongWaits {
         self.without_arbiter.contains(node) || !self.vote_delay(node).is_zero()
     }
 
-    /// The members that have been silent for so long that only a long timeout keeps them in the
-    /// cluster. Only the coordinator, the node that leads the members, observes all of them. So the
+    /// The time until the silent members can be removed.
+    pub(super) fn removal_in(&self) -> Duration {
+        self.members.values().map(|waits| waits.removal_in).max().unwrap_or_default()
+    }
+
+    /// The members that are silent, but cannot be removed yet. Only the coordinator, the node that leads the members, observes all of them. So the
     /// reports of all members are combined.
     pub(super) fn silent_members(&self) -> NodeSet {
         let reported = self.members.values().flat_map(|waits| waits.late.iter());

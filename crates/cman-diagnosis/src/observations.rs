@@ -6,12 +6,12 @@
 //! requests for the locks of the services. The *arbiter* is the tie-breaker of the cluster: a
 //! witness on shared storage, or a quorum device.
 
-use crate::{LongWaits, Waits, alarms, forecast::forecast, maintenance, milliseconds};
+use crate::{LongWaits, Waits, alarms, maintenance, milliseconds, outlook};
 use cman_config::{Config, Fencing};
 use cman_ipc::{
+    ClusterState, StatusReply,
     diagnosis::{Arbiter, Diagnosis},
     fencing::{FenceForecast, Standing},
-    forecast::{Assessment, ServiceForecast},
     locks::ListedLock,
     problems::{Problem, ProblemCode},
     services::ServiceStatus,
@@ -105,16 +105,19 @@ impl Observations<'_> {
         LongWaits::of(self.status, &self.announced)
     }
 
-    pub(crate) fn pending_fencings(&self) -> PendingFencings {
-        crate::pending_fencings(self.config, self.fencing, self.status, &self.fence_forecasts)
+    /// The members that do not respond, whether or not their removal has begun. A maintenance may
+    /// have announced an outage of the network, in which silence says nothing about a node.
+    pub(crate) fn silent_members(&self, waits: &LongWaits) -> NodeSet {
+        let being_removed = self.status.patience.unresponsive.iter();
+        if self.status.timing.is_extended() {
+            return being_removed.collect();
+        }
+        being_removed.chain(waits.silent_members().iter()).collect()
     }
 
-    /// The state of each service, and what happens next to it.
-    #[must_use]
-    pub fn services(&self) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
-        let Self { config, status, locks, expected_requests, .. } = self;
-        let fencings = self.pending_fencings();
-        crate::assess_services(config, self.fencing, status, locks, expected_requests, &fencings)
+    pub(crate) fn pending_fencings(&self, silent: &NodeSet) -> PendingFencings {
+        let Self { config, fencing, status, fence_forecasts, .. } = self;
+        outlook::pending_fencings(config, fencing, status, fence_forecasts, silent)
     }
 
     /// The services as the history of events shows them. An *obstacle* says why a node cannot run a
@@ -122,11 +125,9 @@ impl Observations<'_> {
     /// be mistaken for the reason of a move.
     #[must_use]
     pub fn services_for_events(&self) -> Vec<ServiceStatus> {
-        let (mut services, _) = self.services();
-        for ServiceStatus { name, obstacles, .. } in &mut services {
-            obstacles.retain(|obstacle| {
-                !self.expected_requests.contains(&(name.clone(), obstacle.node))
-            });
+        let mut services = self.services();
+        for service in &mut services {
+            service.obstacles.retain(|obstacle| !obstacle.is_passing);
         }
         services
     }
@@ -139,13 +140,11 @@ impl Observations<'_> {
     }
 }
 
-/// The problems, the services, and what will happen next.
+/// The state of the cluster, without what only the real daemon knows.
 #[must_use]
-pub fn assess(seen: &Observations<'_>) -> Assessment {
-    let diagnosis = diagnosis(seen);
-    let (services, service_forecasts) = seen.services();
-    let forecast = forecast(seen, &diagnosis.problems, service_forecasts);
-    Assessment { diagnosis, services, forecast }
+pub fn cluster_state(seen: &Observations<'_>, status: StatusReply) -> ClusterState {
+    let state = ClusterState::new(status, crate::replies::nodes(seen), diagnosis(seen));
+    ClusterState { services: seen.services(), ..state }
 }
 
 /// The alarms, and the facts from which clients judge whether the cluster is doing its job.
@@ -153,19 +152,36 @@ pub fn assess(seen: &Observations<'_>) -> Assessment {
 pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
     let Observations { config, fencing, status, locks, .. } = *seen;
     let mut problems = alarms::of_node(seen);
-    let announced: Vec<_> = seen.problems_of_others().collect();
+    let mut announced: Vec<_> = seen.problems_of_others().collect();
 
     let waits = seen.long_waits();
     // The cluster can rely on the arbiter only if its vote counts for every member.
     let arbiter_works = !waits.delays_witness()
         && !problems.iter().chain(&announced).any(|problem| problem.code.concerns_arbiter());
 
+    // A node that has lost a job announces that when it returns, but this node may know it already.
+    let knows_loss =
+        |node| problems.iter().any(|own| own.code == ProblemCode::JobLost && own.node == node);
+    announced.retain(|problem| problem.code != ProblemCode::JobLost || !knows_loss(problem.node));
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     problems.extend(alarms::services::all(seen));
+    for node in status.patience.unresponsive.iter() {
+        if !waits.silent_members().contains(node) {
+            let text =
+                format!("{} is not responding, and is being evicted", config.node_name(node));
+            problems.push(Problem::new(ProblemCode::NodeLate, text).on(node));
+        }
+    }
+
+    let fencings = seen.pending_fencings(&seen.silent_members(&waits));
+    for alarm in &mut problems {
+        alarm.outlook = outlook::of_alarm(seen, &waits, &fencings, alarm).unwrap_or(alarm.outlook);
+    }
 
     let arbiter_votes = if arbiter_works { status.view_votes.device } else { 0 };
     Diagnosis {
         problems,
+        quorum_outlook: outlook::quorum_outlook(config, status, &fencings),
         redundancy: crate::redundancy(config, fencing, status, locks, &waits, arbiter_votes),
         arbiter: arbiter(status, config, arbiter_works),
         fenced: status.fencing.with(Standing::Fenced).map(|fenced| fenced.node).collect(),

@@ -1,26 +1,96 @@
-//! Predicts whether a fencing, or a wait for quorum, will end without an operator, and when.
+//! Predicts whether an alarm, a fencing, a failover or a wait for quorum will end without an
+//! operator, and when.
 //!
 //! The status uses this to choose between "no action is needed" and advice such as `confirm-off`.
 //! The best source is the *fence service* of this node, the program that fences lost nodes, which
 //! reports a *forecast* for each of them. Without a forecast, the outlook is derived from the
 //! configuration.
 
-use crate::guard_ms;
-use cman_config::{Config, Fencing, ServiceConfig};
+use crate::{LongWaits, Observations, guard_ms};
+use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
 use cman_ipc::{
     fencing::{FenceForecast, FenceWait, Standing},
-    forecast::Outlook,
+    problems::{Outlook, Problem, ProblemCode},
 };
 use cman_node::{FenceProgress, NodeStatus, State, Status};
 use cman_replicated::locks::StopTime;
 use cman_service::status::{PendingFencing, PendingFencings};
-use cman_verdict::planned::is_fenceable;
+use cman_types::{NodeId, NodeSet};
+use cman_verdict::{failover::TakeoverTimes, planned::is_fenceable};
 use core::time::Duration;
 
 /// Covers the messages and the disk writes that follow a wait.
 const REACTION_TIME: Duration = Duration::from_secs(1);
 /// After a change of the members, the fence service gets this long to report its plans.
 const FIRST_FORECAST_TIME: Duration = Duration::from_secs(2);
+/// An alarm outlasts its wait by up to this time, because each member checks its waits only once a
+/// second, and then has to tell the others.
+const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(2);
+
+/// The outlook of an alarm. Many alarms only describe a wait, such as a fencing in progress.
+pub(crate) fn of_alarm(
+    seen: &Observations<'_>,
+    waits: &LongWaits,
+    fencings: &PendingFencings,
+    alarm: &Problem,
+) -> Option<Outlook> {
+    let Observations { config, status, wall, .. } = *seen;
+    let within = |left: Duration| Outlook::EndsWithin(left.saturating_add(ANNOUNCEMENT_TIME));
+    let is_own = alarm.node == Some(status.me.node);
+    let has_new_vote = status.device.as_ref().is_some_and(|device| device.alive && device.waiting);
+    Some(match alarm.code {
+        // This node is cut off, so the alarm ends when it has quorum again.
+        ProblemCode::FencingOpen if is_own => quorum_outlook(config, status, fencings),
+        ProblemCode::FencingOpen => fencings.get(&alarm.node?)?.outlook,
+        ProblemCode::VoteDelayed => within(waits.vote_delay(alarm.node?)),
+        ProblemCode::SlowTimes => within(waits.normal_in()),
+        ProblemCode::Maintenance => {
+            let until = Duration::from_secs(config.maintenance.as_ref()?.until);
+            // Once `until` has passed, the cluster ends the maintenance at an unknown time.
+            until.checked_sub(wall).map_or(Outlook::Ends, within)
+        }
+        // The quorum device has already voted for this node, and the vote counts after a wait.
+        ProblemCode::DeviceFailing if has_new_vote && is_own => Outlook::Ends,
+        ProblemCode::NodeLate | ProblemCode::ViewChangeWaits | ProblemCode::WitnessVoteNew => {
+            Outlook::Ends
+        }
+        _ => return None,
+    })
+}
+
+/// When the other members will start a service if its `holder`, which is among the `silent`
+/// members, never answers again. `removal_in` is the time until they give up on it.
+pub(crate) fn takeover(
+    seen: &Observations<'_>,
+    service: &ServiceConfig,
+    holder: NodeId,
+    silent: &NodeSet,
+    removal_in: Duration,
+    fencings: &PendingFencings,
+) -> Outlook {
+    let Observations { config, fencing, status, .. } = *seen;
+    let remains = |node: &&NodeStatus| node.member.is_some() && !silent.contains(node.id);
+    let votes: u32 = status.nodes.iter().filter(remains).map(|node| node.votes).sum();
+    let keeps_quorum = config.survivor_acts || votes + status.view_votes.device >= status.needed;
+    // In a `two_node` cluster, the survivor has to fence its partner before it takes over any
+    // service.
+    let needs_fencing = service.fencing || config.two_node;
+    if !keeps_quorum || (needs_fencing && !fencings.contains_key(&holder)) {
+        return Outlook::NeedsAttention;
+    }
+
+    // Nobody knows how long a fence device, or a quorum device of another maker, will take.
+    let needs_arbiter = votes < status.needed;
+    let has_fence_device = |node| fencing.devices(node).any(|device| device.agent() != GUARD_AGENT);
+    if (needs_fencing && silent.iter().any(has_fence_device))
+        || (needs_arbiter && config.voting_witness().is_none())
+    {
+        return Outlook::Ends;
+    }
+    // The planned time counts from the failure, and so includes the whole token timeout.
+    let planned = TakeoverTimes::of(config, fencing, needs_arbiter).of_service(config, service);
+    countdown(removal_in + planned.saturating_sub(status.timing.token))
+}
 
 /// Turns the rest of a wait into an outlook. It adds 2 %, because another node may be measuring the
 /// wait, and each of the two clocks may be off by 1 %.
@@ -35,13 +105,13 @@ pub(crate) fn stop_wait(service: &ServiceConfig, status: &Status) -> Option<Outl
 }
 
 /// The fencings that are expected to succeed without an operator. `forecasts` is the latest report
-/// of this node's fence service.
-#[must_use]
-pub fn pending_fencings(
+/// of this node's fence service, and `silent` are the members that do not respond.
+pub(crate) fn pending_fencings(
     config: &Config,
     fencing: &Fencing,
     status: &Status,
     forecasts: &[FenceForecast],
+    silent: &NodeSet,
 ) -> PendingFencings {
     let others_fence = is_left_to_others(config, fencing, status);
     let pending = |node: &NodeStatus| {
@@ -63,9 +133,7 @@ pub fn pending_fencings(
         let is_expected = is_expected_without_forecast(node, config, fencing, status, others_fence);
         is_expected.then_some(PendingFencing { wait: None, outlook: Outlook::Ends })
     };
-    let is_lost = |node: &&NodeStatus| {
-        node.member.is_none() || status.patience.unresponsive.contains(node.id)
-    };
+    let is_lost = |node: &&NodeStatus| node.member.is_none() || silent.contains(node.id);
     status.nodes.iter().filter(is_lost).filter_map(|node| Some((node.id, pending(node)?))).collect()
 }
 
@@ -113,8 +181,11 @@ fn is_left_to_others(config: &Config, fencing: &Fencing, status: &Status) -> boo
 }
 
 /// Whether a node without quorum will get it even if no further node returns.
-#[must_use]
-pub fn quorum_outlook(config: &Config, status: &Status, fencings: &PendingFencings) -> Outlook {
+pub(crate) fn quorum_outlook(
+    config: &Config,
+    status: &Status,
+    fencings: &PendingFencings,
+) -> Outlook {
     // The survivor of a pair gets quorum once its partner has been fenced.
     let wins_by_fencing = config.survivor_acts
         && (!fencings.is_empty() || status.fencing.with(Standing::Fenced).next().is_some());

@@ -4,59 +4,60 @@
 //! state in the request. This module passes those requests, and what the node knows about the
 //! members, to `cman-service`, which derives the states.
 
-use crate::outlook::stop_wait;
-use cman_config::{Config, Fencing};
-use cman_ipc::{forecast::ServiceForecast, locks::ListedLock, services::ServiceStatus};
+use crate::{Observations, outlook};
+use cman_ipc::{locks::ListedLock, services::ServiceStatus};
 use cman_node::Status;
 use cman_service::{
     reports::{self, Report, Reports},
-    status::{ClusterFacts, PendingFencings, Place, of_removed_service},
+    status::{ClusterFacts, of_removed_service},
 };
 use std::collections::BTreeSet;
 
-/// What `cman status` shows about each service, in the order of the configuration. Services that
-/// have been removed come last, for as long as a node holds them. `locks` are the requests for the
-/// locks of services, and `expected` are the requests that are missing but may still come.
-/// `fencings` are the fencings that are expected to succeed without an operator.
-#[must_use]
-pub fn assess_services(
-    config: &Config,
-    fencing: &Fencing,
-    status: &Status,
-    locks: &[ListedLock],
-    expected: &BTreeSet<Place>,
-    fencings: &PendingFencings,
-) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
-    // These nodes are absent, and a program has claimed their fencing without running a fence
-    // device. The members only wait until each node's guard, the program that controls its
-    // watchdog, has stopped the work there.
-    let guarded = status
-        .nodes
-        .iter()
-        .filter(|node| node.member.is_none() && node.fencing.is_none())
-        .filter(|node| status.fencing.of(node.id).is_some_and(|fencing| fencing.is_claimed));
-    let facts = ClusterFacts {
-        config,
-        fencing,
-        locks: current_locks(status, locks),
-        members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
-        is_quorate: status.quorate,
-        leaving: &status.nodes.iter().filter(|node| node.leaving).map(|node| node.id).collect(),
-        guarded: &guarded.map(|node| node.id).collect(),
-        expected,
-        unresponsive: &status.patience.unresponsive,
-        fencings,
-    };
+impl Observations<'_> {
+    /// What `cman status` shows about each service, in the order of the configuration. Services that
+    /// have been removed come last, for as long as a node holds them.
+    #[must_use]
+    pub fn services(&self) -> Vec<ServiceStatus> {
+        let Self { config, fencing, status, locks, .. } = *self;
+        let waits = self.long_waits();
+        let silent = &self.silent_members(&waits);
+        let fencings = &self.pending_fencings(silent);
+        // These nodes are absent, and a program has claimed their fencing without running a fence
+        // device. The members only wait until each node's guard, the program that controls its
+        // watchdog, has stopped the work there.
+        let guarded = status
+            .nodes
+            .iter()
+            .filter(|node| node.member.is_none() && node.fencing.is_none())
+            .filter(|node| status.fencing.of(node.id).is_some_and(|fencing| fencing.is_claimed));
+        let facts = ClusterFacts {
+            config,
+            fencing,
+            locks: current_locks(status, locks),
+            members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
+            is_quorate: status.quorate,
+            leaving: &status.nodes.iter().filter(|node| node.leaving).map(|node| node.id).collect(),
+            guarded: &guarded.map(|node| node.id).collect(),
+            expected: &self.expected_requests,
+            unresponsive: silent,
+            fencings,
+        };
 
-    let assess = |service| facts.assess(service, stop_wait(service, status));
-    let (mut services, forecasts): (Vec<_>, _) = config.services.iter().map(assess).unzip();
+        let assess = |service| {
+            let takeover = |holder| {
+                outlook::takeover(self, service, holder, silent, waits.removal_in(), fencings)
+            };
+            facts.assess(service, outlook::stop_wait(service, status), takeover)
+        };
+        let mut services: Vec<_> = config.services.iter().map(assess).collect();
 
-    let held = reports::all(facts.locks).filter(|report| report.as_holder().is_some());
-    let mut removed: BTreeSet<_> = held.map(Report::service).collect();
-    removed.retain(|name| config.services.iter().all(|service| service.name != *name));
-    let of_removed = |name| of_removed_service(name, &Reports::of(name, facts.locks));
-    services.extend(removed.into_iter().map(of_removed));
-    (services, forecasts)
+        let held = reports::all(facts.locks).filter(|report| report.as_holder().is_some());
+        let mut removed: BTreeSet<_> = held.map(Report::service).collect();
+        removed.retain(|name| config.services.iter().all(|service| service.name != *name));
+        let of_removed = |name| of_removed_service(name, &Reports::of(name, facts.locks));
+        services.extend(removed.into_iter().map(of_removed));
+        services
+    }
 }
 
 /// Returns `locks`, or an empty list if they may be out of date.

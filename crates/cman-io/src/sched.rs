@@ -53,6 +53,30 @@ pub fn lock_memory() -> Result<(), SchedError> {
         .map_err(|error| SchedError::Lock(error.into()))
 }
 
+/// How much memory the allocator keeps for later use.
+#[must_use]
+pub fn free_heap_bytes() -> usize {
+    // SAFETY: only the C library has this figure. The call takes no arguments, and may be made from
+    // any thread. `mallinfo2` would need a newer library than the packages require.
+    let heap = unsafe { libc::mallinfo() };
+    usize::try_from(heap.fordblks).unwrap_or(0)
+}
+
+/// Gives the pages of that memory back to the system. The kernel takes no locked pages back, so
+/// memory that [`lock_memory`] has locked is unlocked meanwhile.
+///
+/// # Errors
+/// Fails if the memory cannot be locked again.
+pub fn trim_heap(is_locked: bool) -> Result<(), SchedError> {
+    if is_locked {
+        rustix::mm::munlockall().map_err(|error| SchedError::Lock(error.into()))?;
+    }
+    // SAFETY: only the C library can do this. It touches only memory that is not in use, under the
+    // allocator's own locks.
+    unsafe { libc::malloc_trim(0) };
+    if is_locked { lock_memory() } else { Ok(()) }
+}
+
 /// The limit in bytes, or `None` without one.
 fn memlock_limit() -> Option<u64> {
     let privileged =

@@ -147,17 +147,12 @@ impl Request {
     const fn usual_permission(&self) -> Permission {
         match self {
             Self::NetworkPaths | Self::Nodes | Self::Status => Permission::Membership,
-            Self::Assessment
-            | Self::DaemonMetrics
-            | Self::Diagnosis
+            Self::ClusterState { .. }
             | Self::LockChanges { .. }
             | Self::LockList { .. }
             | Self::MemberEvents
-            | Self::Outages
             | Self::PastEvents
             | Self::RedactedConfiguration
-            | Self::Releases
-            | Self::Services
             | Self::Subscribe
             | Self::Version => Permission::Monitoring,
             Self::GroupFlush

@@ -9,20 +9,17 @@
 use crate::{
     classic::{BarrierChange, DeviceStatus, FenceStatus, OpenFencing},
     corosync::{KeyChange, KeyEntry, KeyValue, Ring},
-    diagnosis::Diagnosis,
     error::ErrorReply,
     event::{
-        ConfigEvent, FencingEvent, LinkEvent, NearMissEvent, NodeEvent, PortEvent, QuorumEvent,
-        ShutdownEvent, ViewEvent,
+        ConfigEvent, FencingEvent, JobEvent, LinkEvent, NearMissEvent, NodeEvent, PortEvent,
+        QuorumEvent, ShutdownEvent, ViewEvent,
     },
     fencing::{FenceForecast, FencingStatus, GuardState, GuardWait},
-    forecast::Assessment,
     locks::{Hindrance, LockChange},
     network_paths::NetworkPathsReply,
-    nodes::{NodeRelease, NodesReply},
-    outages::ServiceOutage,
-    reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
-    services::{InterruptionEvent, ServiceEvent, ServiceStatus},
+    nodes::NodesReply,
+    reply::{FileChunk, LogsChunk, MemberEvents, VersionReply},
+    services::{InterruptionEvent, ServiceEvent},
     status::StatusReply,
     witness::{WitnessQuestion, WitnessRing},
 };
@@ -188,12 +185,12 @@ serialized! {
     bool i8 u8 u32 u64 String
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState GuardWait OpenFencing
     KeyChange KeyEntry KeyValue Ring
-    LockChange ServiceEvent ServiceStatus InterruptionEvent NearMissEvent
+    LockChange ServiceEvent JobEvent InterruptionEvent NearMissEvent
     WitnessQuestion WitnessRing
-    Assessment FenceForecast ServiceOutage
+    FenceForecast
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
-    ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
-    Diagnosis NodeRelease StatusReply VersionReply
+    ErrorReply FileChunk LogsChunk MemberEvents NetworkPathsReply NodesReply
+    StatusReply VersionReply
 }
 
 /// Implements [`Field`] for options of such types. It cannot be generic, because `Option<NodeId>`

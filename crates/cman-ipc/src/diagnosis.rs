@@ -3,7 +3,10 @@
 //! Tools combine it with the status, the nodes and the services into a *verdict*, which says
 //! whether the cluster is doing its job, and what the loss of a node would stop.
 
-use crate::{ids, problems::Problem};
+use crate::{
+    ids,
+    problems::{Outlook, Problem},
+};
 use cman_types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub struct Diagnosis {
     /// The alarms of this node, and those that other members have announced.
     pub problems: Vec<Problem>,
+    /// If this node has no quorum, whether it will get it.
+    pub quorum_outlook: Outlook,
     /// The facts that determine what the loss of a member would stop.
     pub redundancy: Redundancy,
     /// The quorum device that breaks a tie between two halves, if the cluster has one.
@@ -123,4 +128,6 @@ pub struct ServicePlaces {
     pub needs_fencing: bool,
     /// Whether it has no standby on purpose: it names one node only, or the others are replicas.
     pub is_pinned: bool,
+    /// Whether it follows the primary of a database, which another program chooses.
+    pub has_replicas: bool,
 }

@@ -52,6 +52,8 @@ messages! {
         Interruption(event: InterruptionEvent) = 0x4062 => EVENT_INTERRUPTION,
         /// An interruption of this node used up more than half of the tolerance.
         NearMiss(event: NearMissEvent) = 0x4063 => EVENT_NEAR_MISS,
+        /// A run of a job has started, has ended, or was lost.
+        Job(event: JobEvent) = 0x4064 => EVENT_JOB,
     } kinds in kinds
 }
 
@@ -106,6 +108,43 @@ pub struct NearMissEvent {
     pub tolerance_ms: u64,
     /// Whether the node was paused. Otherwise it was running, but heard from no other node.
     pub paused: bool,
+}
+
+/// A step in one run of a *job*, which is a command of `cman run`.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct JobEvent {
+    /// The name of its lock.
+    pub name: String,
+    /// The node on which it runs.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// The fencing token of its lock, which identifies the run.
+    pub token: u64,
+    /// What has happened.
+    pub change: JobChange,
+}
+
+/// What happens to a run of a job.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum JobChange {
+    /// The command was started.
+    Started,
+    /// The command has ended with this exit status.
+    Ended(u8),
+    /// The command was terminated with its lock, or nobody has seen it end.
+    Lost,
+}
+
+impl JobChange {
+    /// The word in JSON.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Started => "started",
+            Self::Ended(_) => "ended",
+            Self::Lost => "lost",
+        }
+    }
 }
 
 /// Quorum was gained or lost.

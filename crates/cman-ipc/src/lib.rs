@@ -52,7 +52,7 @@
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the replies about this node, and about all nodes |
 //! | [`diagnosis`], [`problems`] | what is wrong, and what the loss of a node would cost |
-//! | [`forecast`] | which problems will end by themselves, and when |
+//! | [`cluster_state`] | the reply that has all of these at one instant |
 //! | [`sentences`] | the texts that programs parse |
 //! | [`network_paths`] | the paths to other nodes |
 //! | [`paths`] | the names of sockets and files |
@@ -63,13 +63,13 @@
 pub mod access;
 mod body;
 pub mod classic;
+pub mod cluster_state;
 pub mod copies;
 pub mod corosync;
 pub mod diagnosis;
 mod error;
 pub mod event;
 pub mod fencing;
-pub mod forecast;
 pub mod frame;
 pub mod group;
 mod header;
@@ -94,6 +94,7 @@ mod tests;
 pub mod witness;
 
 pub use classic::ClassicRequest;
+pub use cluster_state::ClusterState;
 pub use corosync::{CorosyncEvent, CorosyncRequest};
 pub use error::{ErrorCode, ErrorReply};
 pub use event::{Event, EventMessage};

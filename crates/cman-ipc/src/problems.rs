@@ -2,6 +2,7 @@
 
 use crate::ids;
 use cman_types::NodeId;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// How urgent a problem is.
@@ -21,6 +22,34 @@ impl Severity {
             Self::Warning => "warning",
             Self::Critical => "critical",
         }
+    }
+}
+
+/// Whether a problem will end by itself, provided that no new fault occurs. A worse outlook is
+/// greater, so the maximum of several waits is the outlook for all of them together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub enum Outlook {
+    /// It ends by itself within this time.
+    EndsWithin(Duration),
+    /// It ends by itself, but cman cannot tell when.
+    Ends,
+    /// It may last until an operator acts.
+    #[default]
+    NeedsAttention,
+}
+
+impl Outlook {
+    /// Whether the problem needs no operator.
+    #[must_use]
+    pub const fn ends_by_itself(self) -> bool {
+        !matches!(self, Self::NeedsAttention)
+    }
+
+    /// The longest time that is left, if that is known.
+    #[must_use]
+    pub fn ends_in_ms(self) -> Option<u64> {
+        let Self::EndsWithin(left) = self else { return None };
+        left.as_millis().try_into().ok()
     }
 }
 
@@ -124,6 +153,7 @@ codes! {
     WireVersion = "wire-version", Warning;
     WatchdogUnproven = "watchdog-unproven", Warning;
     WrongInstance = "wrong-instance", Critical;
+    JobLost = "job-lost", Warning;
 }
 
 impl ProblemCode {
@@ -181,12 +211,14 @@ pub struct Problem {
     /// The node that it concerns.
     #[serde(with = "ids::maybe_node")]
     pub node: Option<NodeId>,
-    /// The service that it concerns.
+    /// The service or the job that it concerns.
     pub service: Option<String>,
     /// What is wrong and what to do, with the names of nodes, and without a final full stop.
     pub text: String,
     /// The command that helps. The text states when it is safe.
     pub command: Option<String>,
+    /// Whether it ends by itself, and when.
+    pub outlook: Outlook,
 }
 
 impl Problem {
@@ -200,6 +232,7 @@ impl Problem {
             service: None,
             text: text.into(),
             command: None,
+            outlook: Outlook::NeedsAttention,
         }
     }
 
@@ -213,6 +246,12 @@ impl Problem {
     #[must_use]
     pub fn of_service(self, name: &str) -> Self {
         Self { service: Some(name.to_owned()), ..self }
+    }
+
+    /// Sets the outlook.
+    #[must_use]
+    pub fn with_outlook(self, outlook: Outlook) -> Self {
+        Self { outlook, ..self }
     }
 
     /// Sets the command, and leaves the text as it is.

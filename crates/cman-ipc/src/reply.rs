@@ -8,17 +8,13 @@ use crate::{
     body::{fields, messages},
     classic::{DeviceStatus, FenceStatus, OpenFencing},
     corosync::{KeyEntry, KeyValue, Ring},
-    diagnosis::Diagnosis,
     error::ErrorReply,
     fencing::{FencingStatus, GuardWait},
-    forecast::Assessment,
     group::ListedGroup,
     ids, kind,
     locks::LockListChunk,
     network_paths::NetworkPathsReply,
-    nodes::{NodeRelease, NodesReply},
-    outages::ServiceOutage,
-    services::ServiceStatus,
+    nodes::NodesReply,
     status::StatusReply,
     witness::WitnessQuestion,
 };
@@ -34,8 +30,6 @@ messages! {
         Configuration(chunk: FileChunk) = kind::REPLY | kind::CONFIGURATION,
         /// The state of the quorum device, a voter that is not a node.
         Device(device: DeviceStatus) = kind::REPLY | kind::DEVICE_GET,
-        /// The problems, and what the members depend on.
-        Diagnosis(diagnosis: Box<Diagnosis>) = kind::REPLY | kind::DIAGNOSIS,
         /// The request was accepted. There is no further data.
         Done = kind::DONE,
         /// The request failed.
@@ -66,20 +60,14 @@ messages! {
         Logs(chunk: LogsChunk) = kind::REPLY | kind::LOGS,
         /// The events of this member follow.
         MemberEvents(member: MemberEvents) = kind::REPLY | kind::MEMBER_EVENTS,
-        /// The daemon's counters of messages.
-        DaemonMetrics(counters: DaemonMetrics) = kind::REPLY | kind::DAEMON_METRICS,
         /// The paths to the other members.
         NetworkPaths(paths: NetworkPathsReply) = kind::REPLY | kind::NETWORK_PATHS,
         /// All configured nodes.
         Nodes(nodes: NodesReply) = kind::REPLY | kind::NODES,
         /// A part of the flight recorder, the daemon's recording of its recent inputs.
         Recorder(chunk: FileChunk) = kind::REPLY | kind::RECORDER,
-        /// The releases of the members that have announced theirs, ascending by node.
-        Releases(releases: Vec<NodeRelease>) = kind::REPLY | kind::RELEASES,
         /// The current list of members, in the form that corosync's libraries use.
         Ring(ring: Ring) = kind::REPLY | kind::WATCH_RINGS,
-        /// The services, in the order of the configuration.
-        Services(services: Vec<ServiceStatus>) = kind::REPLY | kind::SERVICES,
         /// The state of this node and its cluster.
         Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
         /// The release of the daemon, and the versions of its configuration and wire protocol.
@@ -87,10 +75,8 @@ messages! {
         /// The members for which this node needs the vote of the witness, a quorum device on shared
         /// storage.
         WitnessQuestion(question: Box<WitnessQuestion>) = kind::REPLY | kind::WITNESS_ASK,
-        /// The diagnosis and the services, with their forecast.
-        Assessment(assessment: Box<Assessment>) = kind::REPLY | kind::ASSESSMENT,
-        /// The outages, by service, and then oldest first.
-        Outages(outages: Vec<ServiceOutage>) = kind::REPLY | kind::OUTAGES,
+        /// A part of the encoded [`ClusterState`](crate::ClusterState).
+        ClusterState(chunk: FileChunk) = kind::REPLY | kind::CLUSTER_STATE,
     } kinds in kinds
 }
 

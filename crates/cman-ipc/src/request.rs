@@ -26,8 +26,6 @@ messages! {
         /// The configuration in force, as a file -> `Configuration`, in chunks. Admin socket only,
         /// because it may hold passwords.
         Configuration = 0x0017 => CONFIGURATION,
-        /// The problems, and what the members depend on -> `Diagnosis`.
-        Diagnosis = 0x001c => DIAGNOSIS,
         /// Wait until the node has queued all earlier messages of this connection -> `Done`.
         GroupFlush = 0x0034 => GROUP_FLUSH,
         /// Join a group -> `Done` when the request is sent to the members. The membership begins
@@ -95,8 +93,6 @@ messages! {
         /// `MemberEvents`, then its events, oldest first; at the end `Done`. Not on a subscribed
         /// connection.
         MemberEvents = 0x001a => MEMBER_EVENTS,
-        /// The counters of messages in the current view -> `DaemonMetrics`.
-        DaemonMetrics = 0x0019 => DAEMON_METRICS,
         /// The paths to the other members -> `NetworkPaths`.
         NetworkPaths = 0x0018 => NETWORK_PATHS,
         /// All configured nodes -> `Nodes`.
@@ -110,28 +106,20 @@ messages! {
         /// The configuration in force without its secrets and comments -> `Configuration`, in
         /// chunks.
         RedactedConfiguration = 0x001f => REDACTED_CONFIGURATION,
-        /// The releases of the members -> `Releases`.
-        Releases = 0x001b => RELEASES,
         /// Remove the unresponsive members that a node without quorum still waits for -> `Done`,
         /// after the view without them. Admin socket only.
         RemoveSilent = 0x0022 => REMOVE_SILENT,
-        /// The services of the configuration -> `Services`.
-        Services = 0x00a6 => SERVICES,
         /// The state of this node and its cluster -> `Status`.
         Status = 0x0010 => STATUS,
         /// Subscribe to events; the current view and quorum come first -> `Done`, then events.
         Subscribe = 0x0013 => SUBSCRIBE,
         /// The versions of the daemon and its configuration -> `Version`.
         Version = 0x0012 => VERSION,
-        /// The diagnosis and the services, with their forecast -> `Assessment`.
-        Assessment = 0x00c0 => ASSESSMENT,
         /// The fence service reports what it is waiting for -> `Done`. Admin socket only.
         FenceForecasts {
             /// One for each node that it is going to fence.
             forecasts: Vec<FenceForecast>,
         } = 0x00c1 => FENCE_FORECASTS,
-        /// The recorded outages of all services -> `Outages`.
-        Outages = 0x00c2 => OUTAGES,
         /// An alert has reported this outage -> `Done`. Admin socket only.
         OutageReported {
             /// The name of the service.
@@ -145,6 +133,12 @@ messages! {
             /// The name of the service or of the protected program.
             name: String,
         } = 0x00c4 => CLEAR_OVERLAP,
+        /// Everything that the daemon knows -> its events, oldest first, then `ClusterState`, in
+        /// chunks. Not on a subscribed connection.
+        ClusterState {
+            /// Whether to probe the paths to the members for a while, even with a single link.
+            measures_paths: bool,
+        } = 0x00c5 => CLUSTER_STATE,
     } within {
         /// A request of the interface of the original `libcman`.
         Classic(ClassicRequest),

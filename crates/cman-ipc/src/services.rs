@@ -3,8 +3,9 @@
 //! A *service* is a set of addresses and *steps*, such as mounts and systemd units, that runs on
 //! one node at a time: the node that holds the service's lock.
 
-use crate::ids;
+use crate::{copies::DataCopy, ids, problems::Outlook};
 use cman_types::NodeId;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// One service, as the replying node knows it. The texts refer to nodes by name.
@@ -26,6 +27,52 @@ pub struct ServiceStatus {
     pub standby: Vec<NodeId>,
     /// The members that are meant to run it, and cannot.
     pub obstacles: Vec<ServiceObstacle>,
+    /// When its wait, start or stop ends. A wait ends when a node begins to start the service.
+    pub outlook: Outlook,
+    /// The members on which it has recently failed.
+    pub failures: Vec<ServiceFailure>,
+    /// The two copies of its data if it uses DRBD, and otherwise none.
+    pub copies: Vec<DataCopy>,
+}
+
+impl ServiceStatus {
+    /// A service of which only the state is known.
+    #[must_use]
+    pub fn new(name: &str, state: ServiceState) -> Self {
+        Self {
+            name: name.to_owned(),
+            resources: Vec::new(),
+            state,
+            node: None,
+            reason: String::new(),
+            standby: Vec::new(),
+            obstacles: Vec::new(),
+            outlook: Outlook::NeedsAttention,
+            failures: Vec::new(),
+            copies: Vec::new(),
+        }
+    }
+}
+
+/// A recent failure of a service on one member.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServiceFailure {
+    /// The member.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// Set while that failure is the only thing that keeps the member from running the service.
+    pub pause: Option<RetryPause>,
+    /// The last lines that the failed unit has logged, oldest first.
+    pub log: Vec<String>,
+}
+
+/// The back-off during which a node does not try to run a service again that has failed on it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct RetryPause {
+    /// The longest time that is left.
+    pub left: Duration,
+    /// Whether the service had come up there. If not, the next attempt will probably fail too.
+    pub had_run: bool,
 }
 
 /// Why a member cannot run a service.
@@ -38,6 +85,8 @@ pub struct ServiceObstacle {
     pub text: String,
     /// Whether an operator has caused it, as by draining the node.
     pub is_intended: bool,
+    /// Whether the member is merely about to offer itself, as it is right after a move.
+    pub is_passing: bool,
 }
 
 /// Whether a service runs.
@@ -51,12 +100,14 @@ pub enum ServiceState {
     Stopping,
     /// It runs nowhere, and a node will start it within seconds.
     Waiting,
-    /// It is not running, or does not work. Its [forecast](crate::forecast) tells for how long.
+    /// It is not running, or does not work.
     Down,
     /// An operator has stopped it.
     Stopped,
     /// The replying node has no quorum, so it may run in another part of the cluster.
     Unknown,
+    /// Its node has stopped responding, but is still a member.
+    Interrupted,
 }
 
 impl ServiceState {
@@ -71,6 +122,7 @@ impl ServiceState {
             Self::Down => "down",
             Self::Stopped => "stopped",
             Self::Unknown => "unknown",
+            Self::Interrupted => "interrupted",
         }
     }
 }

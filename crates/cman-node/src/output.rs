@@ -14,7 +14,7 @@ use cman_proto::event::{Deliver, Rejection};
 use cman_quorum::VoteChangeError;
 use cman_replicated::{
     ClientEvent, GroupEvent, Session,
-    locks::{LockConflict, Return},
+    locks::{JobNews, LockConflict, Return},
 };
 use cman_types::{ConfigId, Epoch, NodeId, View, ViewId, VoteChange, VoteState};
 use cman_wire::frame::{ConfigFile, MembershipReason};
@@ -211,6 +211,8 @@ pub enum Event {
     },
     /// Two members have held one lock at the same time (LK-11).
     LockConflict(LockConflict),
+    /// Something has happened to a run of a job (LK-21).
+    Job(JobNews),
     /// This node is back in contact with members that, in its absence, have fenced it or granted
     /// locks (LK-18).
     Returned(Box<Return>),

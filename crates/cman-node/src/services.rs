@@ -76,6 +76,7 @@ impl Node {
                 Output::LockConflict(conflict) => {
                     self.events.push_back(Event::LockConflict(conflict))
                 }
+                Output::Job(news) => self.events.push_back(Event::Job(news)),
                 Output::Returned(news) => self.events.push_back(Event::Returned(news)),
                 Output::Remember { number, memory } => {
                     self.events.push_back(Event::Remember { number, memory });

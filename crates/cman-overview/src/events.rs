@@ -6,7 +6,9 @@
 use crate::{history::name, sentences::with_names, time};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
-    event::{ChangeReason, ConfigEvent, NearMissEvent, ShutdownEvent, ViewEvent},
+    event::{
+        ChangeReason, ConfigEvent, JobChange, JobEvent, NearMissEvent, ShutdownEvent, ViewEvent,
+    },
     sentences::LinkState,
 };
 pub use cman_types::text::one_line;
@@ -15,7 +17,9 @@ use std::time::Duration;
 
 /// A daemon that crashes cannot record its end. The next daemon adds a shutdown event, and the real
 /// end lies at most this long after the time of that event.
-const UNRECORDED_END_NS: u64 = 60_000_000_000;
+pub(crate) const UNRECORDED_END_NS: u64 = 60_000_000_000;
+/// The text of such an event once it has been given the time at which the others lost the node.
+pub(crate) const OBSERVED_CRASH: &str = "it was killed, or its machine stopped, shortly before";
 
 /// The line of an event, with its time and a newline. Nodes appear with their ids.
 #[must_use]
@@ -50,6 +54,9 @@ pub(crate) fn short(message: &EventMessage, own: &str, nodes: &[NodeStatus]) -> 
 #[must_use]
 pub fn crash(message: &EventMessage) -> Option<String> {
     let Event::Shutdown(end) = &message.event else { return None };
+    if end.text == OBSERVED_CRASH {
+        return Some("crashed or lost power".to_owned());
+    }
     if end.text != ShutdownEvent::UNRECORDED {
         return None;
     }
@@ -69,6 +76,7 @@ pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
         // reports that another node has a different version, and may give the id of that node.
         Event::Service(_)
         | Event::Interruption(_)
+        | Event::Job(_)
         | Event::Config(ConfigEvent { other: None, .. }) => describe(event, nodes),
         _ => with_names(&describe(event, nodes), nodes),
     }
@@ -90,6 +98,7 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
         Event::Config(event) => event.other.is_some_and(|other| other.node == node),
         Event::Fencing(event) => event.node == node,
         Event::Interruption(event) => event.node == node,
+        Event::Job(event) => event.node == node,
         Event::Link(event) => event.node == Some(node),
         Event::NearMiss(event) => event.node == node,
         Event::Node(event) => event.node == node,
@@ -137,6 +146,7 @@ fn describe(event: &Event, nodes: &[NodeStatus]) -> String {
             let node = name(event.node, nodes);
             format!("service {} was interrupted on {node}: {}", event.service, event.cause)
         }
+        Event::Job(event) => job(event, &name(event.node, nodes)),
         Event::NearMiss(event) => near_miss(event, &name(event.node, nodes)),
         Event::Service(event) => event.text.clone(),
         Event::Shutdown(event) => with_text("shutdown".to_owned(), &event.text),
@@ -145,6 +155,14 @@ fn describe(event: &Event, nodes: &[NodeStatus]) -> String {
         }
         // An event that the library knows and this tool does not.
         other => format!("{other:?}"),
+    }
+}
+
+fn job(JobEvent { name, change, .. }: &JobEvent, node: &str) -> String {
+    match change {
+        JobChange::Started => format!("job {name} started on {node}"),
+        JobChange::Ended(status) => format!("job {name} ended on {node} with status {status}"),
+        JobChange::Lost => format!("job {name} was lost on {node} before it had ended"),
     }
 }
 

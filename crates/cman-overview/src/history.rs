@@ -10,7 +10,7 @@ use cman_client::{
     MemberRecords,
     ipc::{
         Event, EventMessage, NodeStatus,
-        event::{ConfigEvent, LinkEvent},
+        event::{ConfigEvent, JobChange, LinkEvent, NodeChange, ShutdownEvent},
         nodes::NodeState,
     },
 };
@@ -46,6 +46,14 @@ impl Recorded {
         let Self { by, message } = self;
         events::concerns(&message.event, node)
             || is_about_recorder(&message.event) && by.contains(&node)
+    }
+
+    /// The latest time at which the event may have happened.
+    #[must_use]
+    pub fn latest_time(&self) -> u64 {
+        let uncertainty =
+            if is_undated_crash(&self.message) { events::UNRECORDED_END_NS } else { 0 };
+        self.message.at.saturating_add(uncertainty)
     }
 
     /// The line of the event, with its line end: the time, who recorded it, and what happened.
@@ -127,8 +135,12 @@ pub fn merge(mut members: Vec<MemberRecords>) -> Vec<Recorded> {
 
     let mut merged: Vec<Recorded> = Vec::new();
     for next in all {
-        let window =
-            if is_about_recorder(&next.message.event) { INSTALL_TIME_NS } else { SAME_EVENT_NS };
+        let window = match &next.message.event {
+            // The node of a lost run records that only when it is back.
+            Event::Job(job) if job.change == JobChange::Lost => u64::MAX,
+            event if is_about_recorder(event) => INSTALL_TIME_NS,
+            _ => SAME_EVENT_NS,
+        };
         let begin = next.message.at.saturating_sub(window);
         let mut recent = merged.iter_mut().rev().take_while(|earlier| earlier.message.at >= begin);
         // If one member has recorded an event twice, it has happened twice.
@@ -149,7 +161,7 @@ pub fn merge(mut members: Vec<MemberRecords>) -> Vec<Recorded> {
 pub fn align(members: &mut [MemberRecords]) {
     // The time of each view, according to the first member that has recorded it.
     let mut views: BTreeMap<(Epoch, NodeId), u64> = BTreeMap::new();
-    for member in members {
+    for member in members.iter_mut() {
         let events = member.events.as_deref_mut().unwrap_or_default();
         // For a view whose time is known: what must be added to this member's clock.
         let difference = |message: &EventMessage| {
@@ -176,6 +188,45 @@ pub fn align(members: &mut [MemberRecords]) {
             }
         }
     }
+    date_crashes(members);
+}
+
+/// A node that has crashed knows the time only to within a minute. If another member saw it go,
+/// that time is used instead.
+fn date_crashes(members: &mut [MemberRecords]) {
+    let mut departures = Vec::new();
+    for message in members.iter().flat_map(|member| member.events.iter().flatten()) {
+        if let Event::Node(event) = &message.event
+            && event.change == NodeChange::Left
+        {
+            departures.push((event.node, message.at));
+        }
+    }
+
+    for member in members {
+        let events = member.events.as_deref_mut().unwrap_or_default();
+        // The crash lies before the first event of the next daemon.
+        let mut next_at = u64::MAX;
+        for message in events.iter_mut().rev() {
+            if is_undated_crash(message) {
+                let latest = message.at.saturating_add(events::UNRECORDED_END_NS + SAME_EVENT_NS);
+                let possible = message.at..latest.min(next_at);
+                let fitting = departures
+                    .iter()
+                    .filter(|(node, at)| *node == member.node && possible.contains(at));
+                if let Some(left_at) = fitting.map(|(_, at)| *at).min() {
+                    message.at = left_at;
+                    let text = events::OBSERVED_CRASH.to_owned();
+                    message.event = Event::Shutdown(ShutdownEvent { text });
+                }
+            }
+            next_at = message.at;
+        }
+    }
+}
+
+fn is_undated_crash(message: &EventMessage) -> bool {
+    matches!(&message.event, Event::Shutdown(end) if end.text == ShutdownEvent::UNRECORDED)
 }
 
 const fn view_id(event: &Event) -> Option<(Epoch, NodeId)> {
@@ -309,5 +360,28 @@ mod tests {
         let silent = MemberRecords { node: id(3), events: None };
         let expected = ["10 1 2: a", "20 1: a", "40 1: b", "70 2: b"];
         assert_eq!(merged(vec![one, silent, two]), expected);
+    }
+
+    #[test]
+    fn a_crash_is_dated_by_the_members_that_saw_it() {
+        const SECOND: u64 = 1_000_000_000;
+        let left = Event::Node(cman_client::ipc::event::NodeEvent {
+            node: id(2),
+            state: NodeState::Dead,
+            change: NodeChange::Left,
+            reason: "silent".into(),
+            text: String::new(),
+        });
+        let records = |node, at, event| {
+            let events = Some(vec![EventMessage { at: at * SECOND, monotonic_ns: 0, event }]);
+            MemberRecords { node: id(node), events }
+        };
+        let crash = records(2, 100, end(ShutdownEvent::UNRECORDED));
+
+        let seen = merge(vec![records(1, 121, left), crash.clone()]);
+        assert!(seen.iter().all(|event| event.latest_time() == 121 * SECOND), "{seen:?}");
+
+        // Without an observer, `--since` has to allow for the whole minute.
+        assert_eq!(merge(vec![crash])[0].latest_time(), 160 * SECOND);
     }
 }

@@ -6,8 +6,7 @@ use crate::{Overview, services::ServiceRow, time};
 use cman_client::ipc::{
     NodeStatus,
     diagnosis::{Arbiter, MaintenanceStatus},
-    forecast::Outlook,
-    problems::Problem,
+    problems::{Outlook, Problem},
 };
 use cman_types::{NodeId, text::one_line};
 use cman_verdict::{Finding, losses::Loss, words::name};
@@ -163,8 +162,8 @@ impl ProblemJson {
     /// Replaces the id of the node by its name.
     #[must_use]
     pub fn new(finding: &Finding, nodes: &[NodeStatus]) -> Self {
-        let Finding { problem, outlook, log } = finding.clone();
-        let Problem { code, severity, node, service, text, command } = problem;
+        let Finding { problem, log } = finding.clone();
+        let Problem { code, severity, node, service, text, command, outlook } = problem;
         let line = |(node, text)| LogLineJson { node: name(node, nodes), text };
         let log = log.into_iter().map(line).collect();
         let node = node.map(|node| name(node, nodes));

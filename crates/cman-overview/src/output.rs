@@ -6,7 +6,10 @@
 
 use crate::{Health, Overview, json::ArbiterRow, services, time, wrap::wrap};
 use cman_client::ipc::{
-    NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState,
+    ClusterState, NodeStatus,
+    nodes::NodeState,
+    problems::{Outlook, Severity},
+    services::ServiceState,
     status::EARLIER_KEY_NOTE,
 };
 use cman_verdict::{Finding, words::name};
@@ -39,11 +42,6 @@ const LOG_INDENT: usize = 6;
 
 /// The heading of the column that shows the release of each node.
 const RELEASE: &str = "RELEASE";
-
-/// For older scripts, a line `Services:` lists the process groups. This text follows that line,
-/// which would otherwise mislead a person who reads a saved status.
-const NOT_SERVICES: &str =
-    "(These are the process groups again, for older scripts. They are not services of cman.)";
 
 /// The size of a terminal.
 #[derive(Clone, Copy, Debug)]
@@ -147,9 +145,6 @@ fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     if let Some(groups) = overview.groups().filter(|groups| !groups.is_empty()) {
         lines.extend(fit(&format!("Groups: {}", groups.join(", ")), terminal, INDENT));
     }
-    if terminal.is_none() {
-        lines.extend(services_line(overview));
-    }
     if overview.status.daemon.notes.iter().any(|note| note == EARLIER_KEY_NOTE) {
         lines.extend(fit(&format!("Note: {EARLIER_KEY_NOTE}"), terminal, INDENT));
     }
@@ -169,18 +164,6 @@ fn problem(
         wrap(&format!("    log on {}: {line}", name(*node, &overview.nodes)), columns, LOG_INDENT)
     });
     text.iter().map(|line| paint(line, colour)).chain(log).collect()
-}
-
-/// Lists the process groups in a line `Services:`, which scripts may read.
-fn services_line(overview: &Overview) -> Option<String> {
-    let list = match overview.groups() {
-        Some(groups) if !groups.is_empty() => format!("{}\n  {NOT_SERVICES}", groups.join(", ")),
-        // "Services: none" would contradict the table of services.
-        _ if !overview.managed_services.is_empty() => return None,
-        Some(_) => "none".to_owned(),
-        None => "unknown".to_owned(),
-    };
-    Some(format!("Services: {list}"))
 }
 
 /// The lines of as many problems as fit. The most urgent one is shown even if it does not.
@@ -212,7 +195,7 @@ fn node_table(
     terminal: Option<Terminal>,
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
-    let Overview { nodes, status, .. } = overview;
+    let ClusterState { nodes, status, .. } = &overview.state;
     let columns = line_width(terminal);
     let arbiter = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new);
     let names = nodes.iter().map(|node| &*node.name).chain(arbiter.as_ref().map(|row| row.kind));
@@ -252,6 +235,7 @@ fn node_table(
         };
         let state = format!("{state:STATE_WIDTH$}");
         let state = match node.state {
+            NodeState::Member if overview.is_silent(node.id) => paint(&state, RED),
             NodeState::Member if overview.is_drained(node) => paint(&state, YELLOW),
             NodeState::Member => state,
             _ => paint(&state, RED),
@@ -286,6 +270,7 @@ fn shown_nodes(overview: &Overview, terminal: Option<Terminal>) -> Vec<&NodeStat
             || node.state != NodeState::Member
             || node.id == overview.status.node
             || overview.is_drained(node)
+            || overview.is_silent(node.id)
     };
     let mut shown: Vec<_> = overview.nodes.iter().filter(is_shown).collect();
     shown.sort_by_cached_key(|node| name_order(&node.name));
@@ -378,7 +363,9 @@ mod tests {
         });
         let status = member_status(nodes[0].id);
         let events = vec![EventMessage { at: 1, monotonic_ns: 1, event }; events];
-        Overview { events, ..of_status(status, nodes) }
+        let mut overview = of_status(status, nodes);
+        overview.events = events;
+        overview
     }
 
     #[test]
@@ -427,21 +414,6 @@ mod tests {
         overview.status.ports_bound = vec![0, 11];
         let groups = "\nGroups: crmd, lockspace data (n1 n3), port 11 (n1)\n";
         assert!(text(&overview, None).contains(groups), "{}", text(&overview, None));
-    }
-
-    #[test]
-    fn scripts_get_the_services_line_of_release_0_3_0() {
-        let mut overview = overview(3, 0, 0);
-        overview.groups = None;
-        assert!(text(&overview, None).contains("\nServices: unknown\n"));
-        overview.groups = Some(Vec::new());
-        assert!(text(&overview, None).contains("\nServices: none\n"));
-        overview.status.ports_bound = vec![0, 11];
-        assert!(
-            text(&overview, None).contains("\nServices: port 11 (n1)\n  (These are the process")
-        );
-        let terminal = Terminal { lines: 24, columns: 80 };
-        assert!(!text(&overview, Some(terminal)).contains("Services:"));
     }
 
     #[test]

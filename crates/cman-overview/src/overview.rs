@@ -10,22 +10,17 @@ use crate::{
 use cman_client::{
     Connection, Error,
     ipc::{
-        Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply,
-        diagnosis::Diagnosis,
-        event::NodeChange,
-        forecast::{Assessment, Forecast},
-        nodes::{NodeRelease, NodeState},
-        outages::ServiceOutage,
-        problems::ProblemCode,
-        services::ServiceStatus,
+        ClusterState, Event, EventMessage, ListedGroup, NodeStatus,
+        event::{JobChange, NodeChange},
+        nodes::NodeState,
     },
 };
 use cman_types::NodeId;
 use cman_verdict::{
-    Facts, Verdict,
+    Verdict,
     words::{name, some},
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Deref};
 
 /// The events that fit a terminal of 24 lines beside a small cluster.
 const SHOWN_EVENTS_MAX: usize = 8;
@@ -40,59 +35,30 @@ const LOCKSPACE: &str = "dlm:ls:";
 /// What the daemon of this node knows.
 #[derive(Debug)]
 pub struct Overview {
-    /// This node and its view of the cluster.
-    pub status: StatusReply,
-    /// In ascending order of their ids.
-    pub nodes: Vec<NodeStatus>,
-    /// All that the daemon remembers, oldest first.
-    pub events: Vec<EventMessage>,
-    /// The paths from this node to the members.
-    pub paths: Vec<NetworkPath>,
-    /// The groups of programs in the whole cluster. Users who may only monitor do not get them.
+    pub state: ClusterState,
+    /// The groups of programs in the whole cluster. Users who may only monitor do not get them, so
+    /// they are not part of the state.
     pub groups: Option<Vec<ListedGroup>>,
-    /// The releases of the members, as far as they are known.
-    pub releases: Vec<NodeRelease>,
-    /// The services of the configuration.
-    pub managed_services: Vec<ServiceStatus>,
-    /// The alarms of the cluster, and the facts that show which failures it would survive.
-    pub diagnosis: Diagnosis,
-    /// Which problems will end by themselves.
-    pub forecast: Forecast,
-    /// The times in which services did not work, by service, and then oldest first.
-    pub outages: Vec<ServiceOutage>,
+}
+
+impl Deref for Overview {
+    type Target = ClusterState;
+
+    fn deref(&self) -> &ClusterState {
+        &self.state
+    }
 }
 
 impl Overview {
     /// Asks the daemon.
     pub fn read(daemon: &mut Connection) -> Result<Self, Error> {
-        // The daemon measures the paths on request, which is slow. So this comes first, or the
-        // other answers would be stale.
-        let paths = daemon.network_paths()?.paths;
-        let events = daemon.past_events()?;
-        let groups = daemon.groups().ok();
-        let releases = daemon.releases()?;
-        let status = daemon.status()?;
-        let nodes = daemon.nodes()?.nodes;
-
-        let Assessment { diagnosis, services: mut managed_services, forecast } =
-            daemon.assessment()?;
+        let measures_paths = true;
+        let mut state = daemon.cluster_state(measures_paths)?;
         // A node may be waiting to take a service over although it could not start it.
-        for service in &mut managed_services {
-            service.standby.retain(|node| is_dependable(*node, &service.name, &diagnosis));
+        for service in &mut state.services {
+            service.standby.retain(|node| is_dependable(*node, &service.name, &state.diagnosis));
         }
-
-        Ok(Self {
-            status,
-            nodes,
-            events,
-            paths,
-            groups,
-            releases,
-            managed_services,
-            diagnosis,
-            forecast,
-            outages: daemon.outages()?,
-        })
+        Ok(Self { state, groups: daemon.groups().ok() })
     }
 
     /// The release of each member while they differ, as during an upgrade. Otherwise it is empty.
@@ -132,6 +98,7 @@ impl Overview {
         match &message.event {
             // The events of nodes and services report the same changes.
             Event::View(_) | Event::Interruption(_) => false,
+            Event::Job(event) => event.change == JobChange::Lost,
             Event::Quorum(event) if !event.quorate => {
                 // A loss of quorum is always shown. But a node without quorum also records each
                 // change of its votes, which is noise if quorum follows at once.
@@ -152,7 +119,19 @@ impl Overview {
         let left = if is_absent { self.last_seen(node) } else { None };
         let reason = left.as_ref().map(|(_, text)| text).or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
-        (left.map(|(at, _)| at).or(node.joined_at), reason)
+        // A node without quorum keeps a silent one in its view for a while, so it does not know
+        // when that was lost.
+        let has_left = matches!(node.left_reason.as_deref(), Some("left" | "removed" | "ended"));
+        let since = match left {
+            Some((at, _))
+                if self.status.quorum.quorate || has_left || node.left_reason.is_none() =>
+            {
+                Some(at)
+            }
+            None if !self.is_silent(node.id) => node.joined_at,
+            _ => None,
+        };
+        (since, reason)
     }
 
     /// When and why this node last lost contact with `node`, according to the recorded events.
@@ -180,18 +159,10 @@ impl Overview {
         Some((end.at, format!("not seen since {own} {how}")))
     }
 
-    /// The input for [`Self::verdict`].
-    #[must_use]
-    pub fn facts(&self) -> Facts<'_> {
-        let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } =
-            self;
-        Facts { status, nodes, paths, services, diagnosis, forecast, outages: &self.outages }
-    }
-
     /// Judges whether the cluster is healthy, and which failures it would survive.
     #[must_use]
     pub fn verdict(&self) -> Verdict<'_> {
-        Verdict::of(self.facts())
+        Verdict::of(self)
     }
 
     /// Whether an operator has drained the node, so that it runs no services.
@@ -200,17 +171,9 @@ impl Overview {
         self.diagnosis.drained.contains(&node.id)
     }
 
-    /// Whether a service keeps running although a check fails, or its interface has a problem.
-    #[must_use]
-    pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {
-        self.facts().is_unhealthy(service)
-    }
-
     /// Whether a node is drained, and otherwise a normal member.
     pub(crate) fn is_drained_member(&self, node: &NodeStatus) -> bool {
-        node.state == NodeState::Member
-            && self.is_drained(node)
-            && !self.facts().reports(ProblemCode::NodeSilent, node.id)
+        node.state == NodeState::Member && self.is_drained(node) && !self.is_silent(node.id)
     }
 
     /// The state of a node, as the table of nodes shows it.
@@ -219,8 +182,7 @@ impl Overview {
             NodeState::NeverSeen if node.id == self.status.node => "joining",
             // This daemon has not seen the node, but an earlier one has, and so a reason is known.
             NodeState::NeverSeen if self.since(node).1.is_some() => "absent",
-            NodeState::Member if self.facts().reports(ProblemCode::NodeSilent, node.id) => "silent",
-            NodeState::Member if self.forecast.unresponsive.contains(&node.id) => "silent",
+            NodeState::Member if self.is_silent(node.id) => "silent",
             NodeState::Member if self.is_drained(node) => "drained",
             NodeState::Member => "member",
             NodeState::Dead => "absent",
@@ -233,10 +195,7 @@ impl Overview {
     /// The services of the configuration, with the names of their nodes.
     #[must_use]
     pub fn service_rows(&self) -> Vec<ServiceRow> {
-        let row = |service| {
-            ServiceRow::new(service, &self.nodes).with_forecast(&self.forecast, &self.nodes)
-        };
-        self.managed_services.iter().map(row).collect()
+        self.services.iter().map(|service| ServiceRow::new(service, &self.nodes)).collect()
     }
 
     /// Lists what uses the cluster: process groups, lockspaces, and the ports that are bound on

@@ -4,15 +4,11 @@
 //! that lock, and so would take the service over.
 
 use crate::copies::CopyRow;
-use cman_client::{
-    Connection, Error,
-    ipc::{
-        NodeStatus,
-        diagnosis::Diagnosis,
-        forecast::{Forecast, Outlook},
-        problems::ProblemCode,
-        services::{ServiceState, ServiceStatus},
-    },
+use cman_client::ipc::{
+    NodeStatus,
+    diagnosis::Diagnosis,
+    problems::{Outlook, ProblemCode},
+    services::{ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, text::one_line};
 use cman_verdict::{
@@ -20,12 +16,6 @@ use cman_verdict::{
     words::{name, some},
 };
 use serde::Serialize;
-
-/// Asks the daemon for the services, and for its forecast of what will happen to them.
-pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), Error> {
-    let assessment = daemon.assessment()?;
-    Ok((assessment.services, assessment.forecast))
-}
 
 /// Whether a standby could really take a running service over. A node may be waiting for the lock
 /// although it could not start the service, and the daemon's diagnosis leaves such a node out of
@@ -83,17 +73,9 @@ impl ServiceRow {
             obstacles: obstacles
                 .map(|obstacle| format!("{}: {}", name(obstacle.node, nodes), obstacle.text))
                 .collect(),
-            copies: Vec::new(),
-            outlook: Outlook::default(),
+            copies: service.copies.iter().map(|copy| CopyRow::new(copy, nodes)).collect(),
+            outlook: service.outlook,
         }
-    }
-
-    /// Adds the outlook of this service, and the state of its copies.
-    #[must_use]
-    pub fn with_forecast(self, forecast: &Forecast, nodes: &[NodeStatus]) -> Self {
-        let Some(service) = forecast.of_service(&self.name) else { return self };
-        let copies = service.copies.iter().map(|copy| CopyRow::new(copy, nodes)).collect();
-        Self { outlook: service.outlook, copies, ..self }
     }
 
     /// The same row with only those standbys that `cman status` and `cman check` count on.

@@ -15,15 +15,22 @@ use cman_client::{
 };
 use cman_types::NodeId;
 
-const SECOND: u64 = 1_000_000_000;
+/// Tests change the state through the overview.
+impl core::ops::DerefMut for Overview {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.state
+    }
+}
 
-fn id(id: u32) -> NodeId {
+pub(crate) const SECOND: u64 = 1_000_000_000;
+
+pub(crate) fn id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
 /// The overview of n1 in a cluster of three nodes. The last `absent` nodes have `state`, and the
 /// others are members.
-fn overview(absent: u32, state: NodeState) -> Overview {
+pub(crate) fn overview(absent: u32, state: NodeState) -> Overview {
     let node = |number: u32| NodeStatus {
         state: if number + absent > 3 { state } else { NodeState::Member },
         ..member_node(id(number), &format!("n{number}"))
@@ -36,22 +43,11 @@ fn overview(absent: u32, state: NodeState) -> Overview {
 
 /// The overview of a cluster without services and events.
 pub(crate) fn of_status(status: StatusReply, nodes: Vec<NodeStatus>) -> Overview {
-    Overview {
-        diagnosis: fake_daemon::diagnosis(&status, &nodes),
-        forecast: Default::default(),
-        status,
-        nodes,
-        events: Vec::new(),
-        paths: Vec::new(),
-        groups: None,
-        releases: Default::default(),
-        managed_services: Vec::new(),
-        outages: Vec::new(),
-    }
+    Overview { state: fake_daemon::cluster_state(status, nodes), groups: None }
 }
 
 /// Events with their times in seconds.
-fn events<const N: usize>(events: [(u64, Event); N]) -> Vec<EventMessage> {
+pub(crate) fn events<const N: usize>(events: [(u64, Event); N]) -> Vec<EventMessage> {
     events.map(|(at, event)| EventMessage { at: at * SECOND, monotonic_ns: 0, event }).into()
 }
 

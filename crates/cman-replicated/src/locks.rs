@@ -46,6 +46,7 @@
 mod former_work;
 mod gate;
 mod issued_tokens;
+mod jobs;
 mod keepers;
 mod queries;
 mod rivals;
@@ -63,6 +64,7 @@ pub use former_work::WorkId;
 pub(crate) use gate::FencingFacts;
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use issued_tokens::IssuedTokens;
+pub use jobs::JobNews;
 pub(crate) use keepers::Locks;
 pub use keepers::{DepartureNotice, Departures};
 pub use queries::ServiceHolders;

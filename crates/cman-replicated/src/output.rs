@@ -10,7 +10,7 @@
 use crate::{
     client::ClientEvent,
     groups::GroupEvent,
-    locks::{LockConflict, Return},
+    locks::{JobNews, LockConflict, Return},
     message::Message,
 };
 use bytes::Bytes;
@@ -83,6 +83,8 @@ pub enum Output {
     Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
+    /// Record what has happened to a run of a job (LK-21).
+    Job(JobNews),
     /// This node has rejoined members that have fenced it, or granted locks, while it was away
     /// (LK-18).
     Returned(Box<Return>),

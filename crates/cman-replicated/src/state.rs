@@ -219,7 +219,7 @@ impl ReplicatedState {
 
         // `any_lost` covers only the nodes that had the same state as this one. But a member that
         // drops out may have held locks even if its snapshot was never adopted here.
-        self.locks.on_view(now, view.epoch, &kept, any_lost || is_any_left_out);
+        self.locks.on_view(now, view.epoch, &kept, any_lost || is_any_left_out, &mut self.out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.pauses.on_view(&kept, &mut self.out);

@@ -59,10 +59,13 @@ pub trait Content: Serialize + DeserializeOwned {
         // Only root may request a reserved lock. Any other request may come from any user, who
         // must not be able to give orders to root's programs, or to speak for them.
         let is_trusted = terms.name.is_reserved() || Self::TOPIC == Topic::Job;
-        match terms.payload.as_bytes().split_first()? {
-            (&topic, value) if topic == Self::TOPIC as u8 && is_trusted => {
-                postcard::from_bytes(value).ok()
-            }
+        if is_trusted { Self::from_payload(&terms.payload) } else { None }
+    }
+
+    /// Like [`Self::of`], but does not ask who may have sent the payload.
+    fn from_payload(payload: &Payload) -> Option<Self> {
+        match payload.as_bytes().split_first()? {
+            (&topic, value) if topic == Self::TOPIC as u8 => postcard::from_bytes(value).ok(),
             _ => None,
         }
     }

@@ -12,11 +12,13 @@
 mod content;
 mod departure;
 mod holder_state;
+mod job_mark;
 mod reason;
 mod service_report;
 
 pub use content::{Clause, Content, Topic, clause};
 pub use departure::DepartureNotice;
 pub use holder_state::HolderState;
+pub use job_mark::JobMark;
 pub use reason::{PlannedStop, Reason};
 pub use service_report::{Candidacy, ServiceReport};

@@ -56,16 +56,21 @@ impl CheckFailure {
     }
 }
 
-/// Interprets the exit status of a check's command. Any status other than 0 is a failure.
-pub fn of_status(status: i32) -> CheckResult {
+/// Interprets the exit status of a check's command. Any status other than 0 is a failure. `words`
+/// are the check's own explanation, which may be empty.
+pub fn of_status(status: i32, words: &str) -> CheckResult {
     let (kind, meaning) = match status {
         0 => return Ok(()),
         126 => (FailureKind::Unexplained, ", command not executable"),
         127 => (FailureKind::Unexplained, ", command not found"),
-        STATUS_NODE_FAULT => (FailureKind::NodeFault, ", a fault of this node"),
+        STATUS_NODE_FAULT => (FailureKind::NodeFault, ""),
         STATUS_WRONG_INSTANCE => (FailureKind::WrongInstance, ", the wrong instance is serving"),
         STATUS_BUSY => (FailureKind::Busy, ", busy or recovering, or needs an administrator"),
         _ => (FailureKind::Unexplained, ""),
     };
-    Err(CheckFailure::new(kind, format!("status {status}{meaning}")))
+    let text = match words.trim_end_matches('.') {
+        "" => format!("status {status}{meaning}"),
+        words => format!("{words} (status {status})"),
+    };
+    Err(CheckFailure::new(kind, text))
 }

@@ -5,16 +5,17 @@
 //! gives the service up. So they travel in a message of their own, which exists only while there is
 //! something to tell.
 
+use crate::reports;
 use cman_config::Config;
 use cman_ipc::{
-    forecast::{RetryPause, ServiceFailure},
     locks::ListedLock,
     problems::{Problem, ProblemCode},
+    services::{RetryPause, ServiceFailure},
 };
 use cman_reports::{Clause, Content, Topic};
 use cman_types::{
     NodeId,
-    lock::{LockName, LockTerms},
+    lock::{INTERNAL_PREFIX, LockName, LockTerms},
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -80,7 +81,11 @@ impl Details {
         if *self == Self::new(&self.service) {
             return None;
         }
-        Some(self.to_message(LockName::internal(&format!("details/{}", self.service)).ok()?))
+        Some(self.to_message(LockName::new(&Self::lock_name(&self.service)).ok()?))
+    }
+
+    fn lock_name(service: &str) -> String {
+        format!("{INTERNAL_PREFIX}details/{service}")
     }
 
     /// The details in a list of locks, by service and node. A node has two messages for a moment
@@ -91,7 +96,7 @@ impl Details {
 
     /// What each node tells about one service.
     pub fn of_service(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
-        Self::all(locks).filter(|(_, details)| details.service == service).collect()
+        Self::all(reports::named(locks, &Self::lock_name(service))).collect()
     }
 }
 

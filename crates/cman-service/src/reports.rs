@@ -8,7 +8,10 @@
 use cman_config::ServiceConfig;
 use cman_ipc::locks::{Hindrance, ListedLock};
 use cman_reports::{Candidacy, Content, HolderState, Reason, ServiceReport};
-use cman_types::{NodeId, lock::LockKind};
+use cman_types::{
+    NodeId,
+    lock::{LockKind, SERVICE_PREFIX},
+};
 
 /// A node that was granted the lock of a service, and has not released it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,6 +75,14 @@ pub fn all(locks: &[ListedLock]) -> impl Iterator<Item = Report<'_>> {
         let service = request.terms.name.service()?;
         Some(Report { service, request })
     })
+}
+
+/// The requests for one lock. `locks` is sorted by name, as the daemon lists it. A search of the
+/// whole list for each service would take most of the time of a status with hundreds of them.
+pub(crate) fn named<'a>(locks: &'a [ListedLock], name: &str) -> &'a [ListedLock] {
+    debug_assert!(locks.is_sorted_by_key(|request| request.terms.name.as_str()));
+    let (_, rest) = locks.split_at(locks.partition_point(|other| other.terms.name.as_str() < name));
+    rest.split_at(rest.partition_point(|other| other.terms.name.as_str() == name)).0
 }
 
 impl<'a> Report<'a> {
@@ -187,7 +198,7 @@ pub struct Reports<'a>(Vec<Report<'a>>);
 impl<'a> Reports<'a> {
     /// Selects the reports about the service with this name from a list of locks.
     pub fn of(service: &str, locks: &'a [ListedLock]) -> Self {
-        Self(all(locks).filter(|report| report.service == service).collect())
+        Self(all(named(locks, &format!("{SERVICE_PREFIX}{service}"))).collect())
     }
 
     /// The reports in the order of the lock table.

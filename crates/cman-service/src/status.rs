@@ -17,10 +17,9 @@ use cman_config::{Config, Fencing, NodeConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::ServicePlaces,
     fencing::FenceWait,
-    forecast::{Outlook, ServiceFailure, ServiceForecast},
     locks::{Hindrance, ListedLock},
-    problems::{Problem, ProblemCode},
-    services::{ServiceObstacle, ServiceState, ServiceStatus},
+    problems::{Outlook, Problem, ProblemCode},
+    services::{ServiceFailure, ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_reports::{HolderState, Reason};
 use cman_types::{NodeId, NodeSet, lock::STOP_TIME};
@@ -83,7 +82,7 @@ pub struct ClusterFacts<'a> {
     /// The services and nodes for which a request is missing, but so recently that it may still
     /// come.
     pub expected: &'a BTreeSet<Place>,
-    /// The members that have stopped responding, and are being removed.
+    /// The members that have stopped responding.
     pub unresponsive: &'a NodeSet,
     /// The fencings that need no operator.
     pub fencings: &'a PendingFencings,
@@ -91,12 +90,14 @@ pub struct ClusterFacts<'a> {
 
 impl ClusterFacts<'_> {
     /// Where a service runs or why it does not, and what happens next. `stop_wait` is present while
-    /// a former holder may still have time to stop it (LK-04).
+    /// a former holder may still have time to stop it (LK-04). `takeover` tells when the others
+    /// would take the service over from a member that does not respond.
     pub fn assess(
         &self,
         service: &ServiceConfig,
         stop_wait: Option<Outlook>,
-    ) -> (ServiceStatus, ServiceForecast) {
+        takeover: impl FnOnce(NodeId) -> Outlook,
+    ) -> ServiceStatus {
         let reports = Reports::of(&service.name, self.locks);
         let obstacles = if service.enabled {
             let nodes = self.config.nodes.iter();
@@ -120,12 +121,21 @@ impl ClusterFacts<'_> {
             _ if !self.is_quorate => {
                 Condition::lasting(ServiceState::Unknown, "this node has no quorum")
             }
-            Some(holder) => self.with_unresponsive_holder(service, holder.node, &standby),
+            // The table lists the holder until the members have agreed on its removal.
+            Some(holder) => Condition {
+                state: ServiceState::Interrupted,
+                reason: format!("its node {} is not responding", self.name(holder.node)),
+                outlook: if standby.is_empty() {
+                    Outlook::NeedsAttention
+                } else {
+                    takeover(holder.node)
+                },
+            },
             None => self.without_holder(service, &reports, &obstacles, stop_wait),
         };
 
         let addresses = service.ips().map(|ip| ip.to_string());
-        let status = ServiceStatus {
+        ServiceStatus {
             name: service.name.clone(),
             resources: addresses.chain(service.steps.iter().map(ToString::to_string)).collect(),
             state,
@@ -133,29 +143,10 @@ impl ClusterFacts<'_> {
             reason,
             standby,
             obstacles,
-        };
-        let copies = drbd::copies(service, self.locks);
-        (status, ServiceForecast { name: service.name.clone(), outlook, failures, copies })
-    }
-
-    /// The state of a service whose holder has stopped responding. The lock table lists that holder
-    /// until the members have agreed on its removal.
-    fn with_unresponsive_holder(
-        &self,
-        service: &ServiceConfig,
-        node: NodeId,
-        standby: &[NodeId],
-    ) -> Condition {
-        // In a `two_node` cluster, the survivor has to fence its partner before it takes over any
-        // service.
-        let needs_fencing = service.fencing || self.config.two_node;
-        let fails_over =
-            !standby.is_empty() && (!needs_fencing || self.fencings.contains_key(&node));
-        let outlook = if fails_over { Outlook::Ends } else { Outlook::NeedsAttention };
-        Condition::waiting(
-            format!("it ran on {}, which is not responding", self.name(node)),
             outlook,
-        )
+            failures,
+            copies: drbd::copies(service, self.locks),
+        }
     }
 
     /// Why no node holds a service that should run.
@@ -246,6 +237,7 @@ impl ClusterFacts<'_> {
             node: node.id,
             text,
             is_intended: node.drained || is_leaving || is_expected || is_normal,
+            is_passing: is_expected && !node.drained && !is_leaving,
         })
     }
 
@@ -395,13 +387,9 @@ pub fn of_removed_service(name: &str, reports: &Reports<'_>) -> ServiceStatus {
         None => ServiceState::Stopped,
     };
     ServiceStatus {
-        name: name.to_owned(),
-        resources: Vec::new(),
-        state,
         node: holder.as_ref().map(|holder| holder.node),
         reason: holder.map(|holder| holder.state.reason()).unwrap_or_default(),
-        standby: Vec::new(),
-        obstacles: Vec::new(),
+        ..ServiceStatus::new(name, state)
     }
 }
 
@@ -419,7 +407,8 @@ pub fn narrow_places(
     // nodes are then *replicas*, and another program decides whether one is promoted. So the
     // service counts as *pinned*: cman neither promises a failover, nor complains about the lack of
     // a standby (KP-23).
-    places.is_pinned |= reports.iter().any(|report| report.is_replica(service));
+    places.has_replicas = reports.iter().any(|report| report.is_replica(service));
+    places.is_pinned |= places.has_replicas;
 
     let holder = reports.holder().filter(|holder| holder.is_eligible);
     places.holder = holder.as_ref().map(|holder| holder.node);

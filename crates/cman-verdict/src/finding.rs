@@ -4,10 +4,7 @@
 //! with a *promise*, such as "This ends within 10 s. No action is needed". Otherwise it ends with
 //! "This needs your attention".
 
-use cman_ipc::{
-    forecast::Outlook,
-    problems::{Problem, ProblemCode},
-};
+use cman_ipc::problems::{Outlook, Problem, ProblemCode};
 use cman_types::{NodeId, Span, text::one_line};
 use core::{ops::Deref, time::Duration};
 
@@ -18,42 +15,32 @@ const NO_ACTION: &str = "No action is needed";
 pub struct Finding {
     /// What is wrong.
     pub problem: Problem,
-    /// Whether that ends by itself.
-    pub outlook: Outlook,
     /// The last lines that a failed systemd unit has logged, each with the node on which it failed.
     pub log: Vec<(NodeId, String)>,
 }
 
 impl Finding {
-    pub(crate) fn new(problem: Problem, outlook: Outlook) -> Self {
+    pub(crate) fn new(problem: Problem) -> Self {
         use ProblemCode::{Maintenance, RejoinDelayed, SlowTimes, VoteDelayed};
 
         // The texts of these problems already say when they end, so the promise omits the time.
         let has_time =
             matches!(problem.code, Maintenance | RejoinDelayed | SlowTimes | VoteDelayed);
-        let promised = match outlook {
+        let promised = match problem.outlook {
             Outlook::EndsWithin(_) if has_time => Outlook::Ends,
-            _ => outlook,
+            outlook => outlook,
         };
-        Self::with_promise(problem, outlook, promise("This ends", promised))
-    }
-
-    pub(crate) fn needing_attention(problem: Problem) -> Self {
-        Self::new(problem, Outlook::NeedsAttention)
+        Self::with_promise(problem, promise("This ends", promised))
     }
 
     /// Appends `promise` to the text of the problem, or asks for attention if there is none.
-    pub(crate) fn with_promise(
-        mut problem: Problem,
-        outlook: Outlook,
-        promise: Option<String>,
-    ) -> Self {
+    pub(crate) fn with_promise(mut problem: Problem, promise: Option<String>) -> Self {
         // Other programs have written parts of the text, so it may contain line breaks.
         let text = one_line(&problem.text);
         let full_stop = if text.ends_with(['.', '?']) { "" } else { "." };
         let ending = promise.as_deref().unwrap_or("This needs your attention");
         problem.text = format!("{text}{full_stop} {ending}");
-        Self { problem, outlook, log: Vec::new() }
+        Self { problem, log: Vec::new() }
     }
 }
 

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`planned`] | the redundancy that a configuration gives if everything works |
 //! | [`losses`] | what a loss of members stops, and how many may fail |
+//! | [`failover`] | how the others go on after a loss, and how long that takes |
 //! | [`problems`] | the problems that follow from the state of nodes, paths and services |
 //! | [`verdict`] | [`Verdict::of`]: the health, the problems, and the text that describes them |
 //! | [`alerts`] | when the operator is told about problems, and by which node |
@@ -13,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod alerts;
+pub mod failover;
 pub mod losses;
 pub mod planned;
 pub mod problems;
@@ -23,6 +25,6 @@ mod facts;
 mod finding;
 mod service_problems;
 
-pub use facts::Facts;
+use facts::Facts;
 pub use finding::{Finding, start_promise};
 pub use verdict::{Health, Verdict};

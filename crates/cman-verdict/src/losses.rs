@@ -92,7 +92,9 @@ fn weak_points(redundancy: &Redundancy) -> Vec<NodeSet> {
     let mut points = vec![set(&redundancy.members)];
     points
         .extend(redundancy.counts.iter().map(|count| blocking_voters(&redundancy.members, count)));
-    points.extend(redundancy.services.iter().map(|service| set(&service.candidates)));
+    // Whether a replica can become the primary is up to another program, which cman cannot judge.
+    let own_services = redundancy.services.iter().filter(|service| !service.has_replicas);
+    points.extend(own_services.map(|service| set(&service.candidates)));
 
     // It also needs to fence a lost node. That fails if the node has no working fence method, or if
     // all members that could fence it are lost too.
@@ -162,6 +164,7 @@ mod tests {
                 candidates: most_nodes(),
                 needs_fencing,
                 is_pinned: false,
+                has_replicas: false,
             }],
         }
     }

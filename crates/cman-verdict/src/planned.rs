@@ -35,6 +35,7 @@ pub fn redundancy(
         needs_fencing: service.fencing || config.two_node,
         // The service is restricted to one node on purpose.
         is_pinned: service.nodes.len() == 1 && !service.admits_others,
+        has_replicas: false,
     };
     let enabled = config.services.iter().filter(|service| service.enabled);
     let services: Vec<_> = enabled.map(places).collect();

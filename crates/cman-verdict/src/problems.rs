@@ -12,9 +12,7 @@ use crate::{
 };
 use cman_ipc::{
     NetworkPath, NodeStatus,
-    copies::CopyState,
-    forecast::Outlook,
-    problems::{Problem, ProblemCode, confirm_off},
+    problems::{Outlook, Problem, ProblemCode, confirm_off},
     status::{HoldDown, State},
 };
 use cman_types::NodeId;
@@ -27,26 +25,25 @@ const LOSS_PERCENT_MAX: u8 = 12;
 /// All problems, the most urgent ones first.
 pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     let mut problems = Vec::from_iter(no_quorum(facts));
-    problems.extend(facts.absent().map(|node| Finding::needing_attention(absent(facts, node))));
-    problems.extend(unresponsive(facts));
-    problems.extend(facts.diagnosis.problems.iter().map(|alarm| of_alarm(facts, alarm)));
+    problems.extend(facts.absent().map(|node| Finding::new(absent(facts, node))));
+    problems.extend(facts.diagnosis.problems.iter().cloned().map(Finding::new));
 
     // While a member does not respond, all paths to it fail. That is no fault of the network.
-    let late = problems.iter().filter(|problem| problem.code == ProblemCode::NodeLate);
-    let late: Vec<_> = late.map(|problem| problem.node).collect();
-    problems.extend(of_paths(facts).into_iter().filter(|path| !late.contains(&path.node)));
+    let is_of_silent = |path: &Problem| path.node.is_some_and(|node| facts.is_silent(node));
+    problems
+        .extend(of_paths(facts).into_iter().filter(|path| !is_of_silent(path)).map(Finding::new));
 
-    for service in facts.services {
+    for service in &facts.services {
         problems.extend(service_problems::of_state(facts, service));
         problems.extend(service_problems::of_obstacles(facts, service));
     }
 
     // A node without quorum cannot judge the redundancy, and a single member cannot have any.
     if facts.status.quorum.quorate && facts.diagnosis.redundancy.members.len() > 1 {
-        for service in facts.services {
+        for service in &facts.services {
             problems.extend(service_problems::no_standby(facts, service));
         }
-        problems.extend(not_fenceable(facts).map(Finding::needing_attention));
+        problems.extend(not_fenceable(facts).map(Finding::new));
     }
 
     for finding in &mut problems {
@@ -63,24 +60,8 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     problems
 }
 
-fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
-    // The outlook normally comes from the daemon's forecast, which has one for each code and node.
-    // That is too coarse for the DRBD copies of data: on one node, the copy of one service may be
-    // catching up while that of another is not. So the state of the copy decides.
-    let copy = alarm.service.as_ref().zip(alarm.node);
-    let copy = copy.and_then(|(service, node)| service_problems::copy_state(facts, service, node));
-    let is_catching_up =
-        alarm.code == ProblemCode::CopyOutOfDate && copy == Some(CopyState::Resynchronizing);
-    let outlook = if is_catching_up {
-        Outlook::Ends
-    } else {
-        facts.forecast.of_alarm(alarm.code, alarm.node)
-    };
-    Finding::new(alarm.clone(), outlook)
-}
-
 /// Why this node has quorum or not, as a clause.
-pub(crate) fn why<'a>(facts: &Facts<'a>) -> &'a str {
+pub(crate) fn why<'a>(facts: &'a Facts<'_>) -> &'a str {
     if facts.waits_for_upgrade() {
         return "the nodes run incompatible releases of cman; upgrade the remaining nodes, and \
                 restart cman there";
@@ -97,16 +78,16 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         return None;
     }
     let own = Some(facts.status.node);
-    let outlook = facts.forecast.quorum;
+    let outlook = facts.diagnosis.quorum_outlook;
     let without_advice = |text: String| {
         let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
-        Finding::with_promise(problem, outlook, promise("Quorum will return", outlook))
+        Finding::with_promise(problem.with_outlook(outlook), promise("Quorum will return", outlook))
     };
 
     // The other nodes are running, so `confirm-off` would be wrong.
     if facts.waits_for_upgrade() {
         let problem = Problem::new(ProblemCode::NoQuorum, why(facts)).on(own);
-        return Some(Finding::needing_attention(problem));
+        return Some(Finding::new(problem));
     }
 
     // The usual advice is `confirm-off`, with which the operator declares that the absent nodes are
@@ -124,7 +105,7 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         let text = "the packets of another node are encrypted with a different key. If the key was \
                     replaced while a node was off, or restored from a backup, copy the key file of \
                     an up-to-date node to that machine, and restart cman there";
-        return Some(Finding::needing_attention(Problem::new(ProblemCode::NoQuorum, text).on(own)));
+        return Some(Finding::new(Problem::new(ProblemCode::NoQuorum, text).on(own)));
     }
 
     let text = format!("{}{}", why(facts), describe_absent_nodes(facts));
@@ -142,7 +123,7 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
          off, run"
     );
     let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
-    Some(Finding::needing_attention(problem.advising(&advice, confirm_off(&absent))))
+    Some(Finding::new(problem.advising(&advice, confirm_off(&absent))))
 }
 
 /// Sentences to append to a text, such as `. n2 is fenced. n3 and n4 are stopped`.
@@ -171,21 +152,13 @@ fn describe_absent_nodes(facts: &Facts<'_>) -> String {
     text
 }
 
-/// The members that are being evicted because they do not respond. If the timeout for that is long,
-/// the daemon already has an alarm for them, which is not repeated.
-fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
-    let nodes = facts.forecast.unresponsive.iter().copied();
-    nodes.filter(|node| !facts.reports(ProblemCode::NodeLate, *node)).map(|node| {
-        let text = format!("{} is not responding, and is being evicted", facts.name(node));
-        Finding::new(Problem::new(ProblemCode::NodeLate, text).on(node), Outlook::Ends)
-    })
-}
-
 fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
     let NodeStatus { id, name, .. } = node;
     // A node without quorum may itself be cut off, so it does not claim that another one is "down".
-    let state = if facts.status.quorum.quorate || facts.was_stopped(node) {
-        facts.absence_word(node)
+    let state = if facts.was_stopped(node) {
+        "stopped"
+    } else if facts.status.quorum.quorate {
+        "down"
     } else {
         "unreachable"
     };
@@ -195,10 +168,9 @@ fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
 }
 
 /// The problems of the network paths from this node, and of nodes that may not rejoin yet.
-fn of_paths(facts: &Facts<'_>) -> Vec<Finding> {
+fn of_paths(facts: &Facts<'_>) -> Vec<Problem> {
     let impaired_path = |node: NodeId, text: String| {
-        let problem = Problem::new(ProblemCode::PathImpaired, text).on(node);
-        Finding::needing_attention(problem.advising("; see", "cman links"))
+        Problem::new(ProblemCode::PathImpaired, text).on(node).advising("; see", "cman links")
     };
 
     let mut findings = Vec::new();
@@ -206,7 +178,7 @@ fn of_paths(facts: &Facts<'_>) -> Vec<Finding> {
         findings
             .push(impaired_path(path.node, format!("{}: {}", facts.name(path.node), path.text)));
     }
-    for &NetworkPath { link, node, loss, up, .. } in facts.paths {
+    for &NetworkPath { link, node, loss, up, .. } in &facts.paths {
         if up && loss > LOSS_PERCENT_MAX {
             let text = format!("link {link} loses {loss} % of the probes to {}", facts.name(node));
             findings.push(impaired_path(node, text));
@@ -216,7 +188,7 @@ fn of_paths(facts: &Facts<'_>) -> Vec<Finding> {
         let text = rejoin_delay(delay, &facts.name(delay.node));
         let problem = Problem::new(ProblemCode::RejoinDelayed, text).on(delay.node);
         let outlook = Outlook::EndsWithin(Duration::from_millis(delay.left_ms));
-        findings.push(Finding::new(problem, outlook));
+        findings.push(problem.with_outlook(outlook));
     }
     findings
 }

@@ -10,8 +10,7 @@ use crate::{
 };
 use cman_ipc::{
     copies::CopyState,
-    forecast::{Outlook, ServiceFailure},
-    problems::{Problem, ProblemCode},
+    problems::{Outlook, Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::NodeId;
@@ -23,13 +22,12 @@ fn problem(service: &ServiceStatus, code: ProblemCode, what: &str, why: &str) ->
     Problem::new(code, format!("service {name} {what}{colon}{why}"))
         .on(service.node)
         .of_service(name)
+        .with_outlook(service.outlook)
         .with_command(format!("cman why {name}"))
 }
 
 /// The problem of a service that is not simply running or stopped.
 pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Finding> {
-    let forecast = facts.forecast.of_service(&service.name);
-    let outlook = forecast.map(|forecast| forecast.outlook).unwrap_or_default();
     let place = service.node.map(|node| format!(" on {}", facts.name(node))).unwrap_or_default();
     let in_state =
         |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
@@ -46,16 +44,22 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         // service is no problem, and a running one is unhealthy (the last arm).
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
         ServiceState::Running | ServiceState::Stopped if facts.is_in_maintenance(service) => {
-            let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
-            let problem = in_state(ProblemCode::Maintenance, "in maintenance");
+            let mut alarms = facts.diagnosis.problems.iter();
+            let alarm = alarms.find(|alarm| alarm.code == ProblemCode::Maintenance);
+            let outlook = alarm.map(|alarm| alarm.outlook).unwrap_or_default();
+            let problem =
+                in_state(ProblemCode::Maintenance, "in maintenance").with_outlook(outlook);
             // The service has a problem, which the operator's work may have caused. If the cause is
             // another, the operator must know that nothing repairs the service meanwhile.
             let ending = "cman will not restart or move it before the maintenance ends";
-            return Some(Finding::with_promise(problem, outlook, Some(ending.to_owned())));
+            return Some(Finding::with_promise(problem, Some(ending.to_owned())));
         }
         ServiceState::Unknown | ServiceState::Stopped => return None,
         ServiceState::Down | ServiceState::Waiting => {
-            return Some(down(facts, service, in_state(ProblemCode::ServiceDown, "down"), outlook));
+            return Some(down(facts, service, in_state(ProblemCode::ServiceDown, "down")));
+        }
+        ServiceState::Interrupted => {
+            return Some(down(facts, service, in_state(ProblemCode::ServiceDown, "interrupted")));
         }
         // A service that fails on one node after the other is starting for most of the time. So it
         // counts as down if it is starting while another node has an obstacle.
@@ -71,7 +75,6 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
                 let ending = "If this start fails, cman will try again".to_owned();
                 return Some(Finding::with_promise(
                     in_state(change_code, "starting"),
-                    outlook,
                     Some(ending),
                 ));
             }
@@ -80,29 +83,25 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         ServiceState::Stopping => in_state(change_code, "stopping"),
         ServiceState::Running => in_state(ProblemCode::ServiceUnhealthy, "unhealthy"),
     };
-    Some(Finding::new(problem, outlook))
+    Some(Finding::new(problem))
 }
 
 /// Adds what happens next to the problem of a service that is down.
-fn down(
-    facts: &Facts<'_>,
-    service: &ServiceStatus,
-    mut problem: Problem,
-    outlook: Outlook,
-) -> Finding {
+fn down(facts: &Facts<'_>, service: &ServiceStatus, mut problem: Problem) -> Finding {
+    let outlook = service.outlook;
     // If no node has the service or would take it, the text says what could change that.
     if service.node.is_none() && service.standby.is_empty() && !outlook.ends_by_itself() {
         if let Some(node) = drained(facts, service) {
             problem = problem.advising("; run", format!("cman node resume {node}"));
         }
-        let pauses = failures(facts, &service.name).filter_map(|failure| failure.pause);
+        let pauses = service.failures.iter().filter_map(|failure| failure.pause);
         if let Some(left) = pauses.map(|pause| pause.left).min() {
             problem.text.push_str(&format!(". cman will try again within {}", rounded_up(left)));
         }
     }
 
     let next_node = service.standby.first().map(|node| facts.name(*node));
-    Finding::with_promise(problem, outlook, start_promise(next_node.as_deref(), outlook))
+    Finding::with_promise(problem, start_promise(next_node.as_deref(), outlook))
 }
 
 /// One problem for each member that should be able to take a service over, and is not.
@@ -111,9 +110,9 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
         let node = facts.name(obstacle.node);
         let what = format!("cannot run on {node}");
         let problem = problem(service, ProblemCode::ServiceObstacle, &what, &obstacle.text);
-        let outlook = standby_outlook(facts, service, obstacle.node);
+        let outlook = standby_outlook(service, obstacle.node);
         let promise = promise(&format!("{node} will be a standby again"), outlook);
-        Finding::with_promise(problem.on(obstacle.node), outlook, promise)
+        Finding::with_promise(problem.on(obstacle.node).with_outlook(outlook), promise)
     };
 
     // With DRBD, each node has its own copy of the data. An alarm about a node's copy already
@@ -121,15 +120,12 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
     // for example that DRBD cannot be brought up.
     let adds_information = |obstacle: &&ServiceObstacle| {
         !has_copy_alarm(facts, service, Some(obstacle.node))
-            || copy_state(facts, &service.name, obstacle.node) == Some(CopyState::Unknown)
+            || service
+                .copies
+                .iter()
+                .any(|copy| copy.node == obstacle.node && copy.state == CopyState::Unknown)
     };
     unintended_obstacles(service).filter(adds_information).map(finding).collect()
-}
-
-/// The state of a node's DRBD copy, if the service has one there.
-pub(crate) fn copy_state(facts: &Facts<'_>, service: &str, node: NodeId) -> Option<CopyState> {
-    let copies = &facts.forecast.of_service(service)?.copies;
-    copies.iter().find(|copy| copy.node == node).map(|copy| copy.state)
 }
 
 /// Whether there is an alarm about the service's DRBD copy on `node`, or with `None` on any node.
@@ -147,15 +143,11 @@ fn unintended_obstacles(service: &ServiceStatus) -> impl Iterator<Item = &Servic
     service.obstacles.iter().filter(|obstacle| !obstacle.is_intended && service.node.is_some())
 }
 
-fn failures<'a>(facts: &Facts<'a>, service: &str) -> impl Iterator<Item = &'a ServiceFailure> {
-    facts.forecast.of_service(service).into_iter().flat_map(|forecast| &forecast.failures)
-}
-
 /// When a member with an obstacle will be a standby again. After a failure, a node pauses before it
 /// offers to take the service again. If the service had run there, the node is a standby when that
 /// pause is over. If it did not even start there, the cluster cannot count on the node (KP-17).
-fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> Outlook {
-    let failure = failures(facts, &service.name).find(|failure| failure.node == node);
+fn standby_outlook(service: &ServiceStatus, node: NodeId) -> Outlook {
+    let failure = service.failures.iter().find(|failure| failure.node == node);
     match failure.and_then(|failure| failure.pause) {
         Some(pause) if pause.had_run => Outlook::EndsWithin(pause.left),
         _ => Outlook::NeedsAttention,
@@ -169,7 +161,9 @@ pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)>
     else {
         return Vec::new();
     };
-    failures(facts, service)
+    let named = facts.services.iter().filter(|other| other.name == *service);
+    named
+        .flat_map(|service| &service.failures)
         .filter(|failure| problem.node.is_none_or(|node| node == failure.node))
         .flat_map(|failure| failure.log.iter().map(|line| (failure.node, line.clone())))
         .collect()
@@ -196,6 +190,12 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
     if has_copy_alarm(facts, service, None) {
         return None;
     }
+    // Right after a move, the former node needs a moment to offer itself again.
+    if service.obstacles.iter().any(|obstacle| obstacle.is_passing) {
+        let problem =
+            problem(service, ProblemCode::ServiceChanging, "is waiting for its standby", "");
+        return Some(Finding::new(problem.with_outlook(Outlook::Ends)));
+    }
 
     let (lead, command) = match drained(facts, service) {
         Some(node) => (
@@ -212,8 +212,8 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
 
     // The problem ends as soon as any node is a standby again. `min` picks the best outlook.
     let obstacles = service.obstacles.iter();
-    let outlook = obstacles.map(|obstacle| standby_outlook(facts, service, obstacle.node)).min();
+    let outlook = obstacles.map(|obstacle| standby_outlook(service, obstacle.node)).min();
     let problem = Problem::new(ProblemCode::NoStandby, format!("service {name} has no standby: "));
     let problem = problem.on(service.node).of_service(name).advising(&lead, command);
-    Some(Finding::new(problem, outlook.unwrap_or_default()))
+    Some(Finding::new(problem.with_outlook(outlook.unwrap_or_default())))
 }

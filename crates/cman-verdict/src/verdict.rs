@@ -11,8 +11,10 @@ use crate::{
     words::{effect, is_or_are, listed, some},
 };
 use cman_ipc::{
+    ClusterState,
     nodes::NodeState,
     problems::{ProblemCode, Severity},
+    services::ServiceState,
 };
 
 /// How the cluster is, for monitoring.
@@ -65,7 +67,8 @@ pub struct Verdict<'a> {
 
 impl<'a> Verdict<'a> {
     #[must_use]
-    pub fn of(facts: Facts<'a>) -> Self {
+    pub fn of(state: &'a ClusterState) -> Self {
+        let facts = Facts(state);
         let problems = problems::all(&facts);
         let health = match problems.first().map(|worst| worst.severity) {
             None => Health::Good,
@@ -104,12 +107,19 @@ impl<'a> Verdict<'a> {
         match (self.health, self.problems.first().map(|worst| worst.code)) {
             (Health::Good, _) => "HEALTHY",
             (Health::Warning, Some(code)) if code.is_planned() => "MAINTENANCE",
+            (Health::Warning, _) if self.is_only_changing() => "CHANGING",
             (Health::Warning, _) => "DEGRADED",
             (_, Some(ProblemCode::NoQuorum)) => "NO QUORUM",
             (_, Some(ProblemCode::Resetting)) => "RESETTING",
             (_, Some(ProblemCode::ServiceDown)) => "SERVICE DOWN",
             _ => "CRITICAL",
         }
+    }
+
+    /// Whether nothing is wrong, except that services are being started, stopped or moved.
+    fn is_only_changing(&self) -> bool {
+        let count = self.problems_with(ProblemCode::ServiceChanging).count();
+        count > 0 && count == self.problems.len()
     }
 
     /// The sentences that explain the title.
@@ -123,8 +133,11 @@ impl<'a> Verdict<'a> {
         if let Some(services) = self.describe_down_services() {
             return format!("{services}. {nodes}.");
         }
-        // In these cases `may_fail` was set to 0 as a precaution, so nothing is said about it.
-        if self.health == Health::Critical || !self.late_names().is_empty() {
+        // In these cases `may_fail` is only a precaution or is about to change, so it is left out.
+        if self.health == Health::Critical
+            || !self.late_names().is_empty()
+            || self.is_only_changing()
+        {
             return format!("{nodes}.");
         }
 
@@ -178,10 +191,14 @@ impl<'a> Verdict<'a> {
             return None;
         }
 
-        let mut services = self.facts.services.iter();
-        let any_still_runs = services
-            .any(|service| down.contains(&service.name) && self.facts.is_unhealthy(service));
-        let state = if any_still_runs { "not working" } else { "not running" };
+        let services = || self.facts.services.iter().filter(|service| down.contains(&service.name));
+        let state = if services().all(|service| service.state == ServiceState::Interrupted) {
+            "interrupted"
+        } else if services().any(|service| self.facts.is_unhealthy(service)) {
+            "not working"
+        } else {
+            "not running"
+        };
         Some(format!("{} {} {state}", listed(&down), is_or_are(&down)))
     }
 
@@ -269,7 +286,7 @@ impl<'a> Verdict<'a> {
     /// problem. Scripts parse this text.
     #[must_use]
     pub fn line(&self) -> String {
-        let Facts { status, nodes, .. } = self.facts;
+        let ClusterState { status, nodes, .. } = self.facts.0;
         let members = nodes.iter().filter(|node| node.state == NodeState::Member).count();
         let reserve = match self.may_fail {
             0 => "no more node".to_owned(),

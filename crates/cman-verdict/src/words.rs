@@ -37,7 +37,11 @@ pub(crate) const fn is_or_are(names: &[String]) -> &'static str {
 #[must_use]
 pub fn name(node: NodeId, nodes: &[NodeStatus]) -> String {
     let found = nodes.iter().find(|found| found.id == node);
-    found.map_or_else(|| format!("node {node}"), |found| found.name.clone())
+    match found {
+        Some(found) => found.name.clone(),
+        None if nodes.is_empty() => format!("node {node}"),
+        None => format!("former node {node}"),
+    }
 }
 
 /// The effect of a loss of nodes that the cluster does not survive. It completes a sentence such as

@@ -6,7 +6,6 @@ use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
-    path::Path,
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -39,18 +38,10 @@ impl WebPage {
         Ok(Self { program, address: address.unwrap_or_default().to_owned() })
     }
 
-    /// Returns the document after Chromium has run its script. `profile` is an empty directory.
-    pub fn in_chromium(&self, profile: &Path) -> Result<String> {
-        let mut chromium = Command::new("chromium");
-        chromium.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
-        chromium.args(["--disable-background-networking", "--disable-component-update"]);
-        // These tests run as root, and Chromium's sandbox does not support that.
-        chromium.args(["--disable-sync", "--no-sandbox", "--virtual-time-budget=2000"]);
-        chromium.arg(format!("--user-data-dir={}", profile.display())).arg("--dump-dom");
-
-        let password = PASSWORD.replace(' ', "%20");
-        let output = chromium.arg(format!("http://test:{password}@{}/", self.address)).output();
-        Ok(String::from_utf8(output.context("install the package chromium")?.stdout)?)
+    /// The address of the page for a browser, with the password.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("http://test:{}@{}/", PASSWORD.replace(' ', "%20"), self.address)
     }
 
     /// Sends a GET request, and returns the response with its status line and headers.

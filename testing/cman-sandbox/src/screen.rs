@@ -48,7 +48,7 @@ impl Screen {
             print!("{CLEAR}{}\n\n{cluster}", self.guide);
         } else if let Some(overview) = overview.filter(|new| new.events != self.printed) {
             println!("\n{}", text(&overview, None).trim_end());
-            self.printed = overview.events;
+            self.printed = overview.state.events;
         }
         Ok(stdout().flush()?)
     }
@@ -63,7 +63,7 @@ fn overview(cluster: &Cluster, interrupt: &Interrupt) -> Result<Option<Overview>
         // Without root, the alarms about missing privileges never end, and would crowd out the
         // events.
         let of_privileges = [ProblemCode::NoRealtime, ProblemCode::MemoryNotLocked];
-        overview.diagnosis.problems.retain(|problem| !of_privileges.contains(&problem.code));
+        overview.state.diagnosis.problems.retain(|problem| !of_privileges.contains(&problem.code));
         if overview.status.quorum.quorate {
             return Ok(Some(overview));
         }

@@ -58,10 +58,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "strsim", "thiserror"]),
-    (
-        "cman-failover-plan",
-        &["cman-types", "cman-config", "cman-quorum", "cman-replicated", "serde"],
-    ),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
         "cman-node-config",
@@ -98,7 +94,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("cman-reports", &["cman-types", "cman-wire", "cman-ipc", "postcard", "serde"]),
-    ("cman-verdict", &["cman-types", "cman-config", "cman-ipc", "cman-reports", "serde"]),
+    (
+        "cman-verdict",
+        &[
+            "cman-types",
+            "cman-config",
+            "cman-ipc",
+            "cman-quorum",
+            "cman-replicated",
+            "cman-reports",
+            "serde",
+        ],
+    ),
     ("cman-ipc", &["cman-types", "bytes", "postcard", "serde", "thiserror"]),
     (
         "cman-invitation",

@@ -32,7 +32,6 @@ const LOGIC: &[&str] = &[
     "cman-node",
     "cman-config",
     "cman-edit",
-    "cman-failover-plan",
     "cman-node-config",
     "cman-verdict",
     "cman-diagnosis",

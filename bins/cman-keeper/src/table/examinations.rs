@@ -94,7 +94,10 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
     Ok(match outcome.result {
         Err(_) if was_cut_short => Vec::new(),
-        Err(failure) if outcome.output.is_empty() => vec![Line::Obstacle(failure.text)],
+        // The text already has the output if that is a single line.
+        Err(failure) if failure.text.contains(outcome.output.trim_end_matches('.')) => {
+            vec![Line::Obstacle(failure.text)]
+        }
         Err(failure) => vec![Line::Obstacle(format!("{}: {}", failure.text, outcome.output))],
         Ok(()) => Vec::new(),
     })

@@ -70,6 +70,9 @@ pub(super) struct Follower {
     orders: VecDeque<(u64, Order)>,
     /// The services that are waiting to be observed, by their slots.
     due: VecDeque<u64>,
+    /// The services whose units a reload of systemd may have changed. Reading hundreds of them takes
+    /// seconds, so that is done only while nothing else is due.
+    reloaded: Vec<u64>,
     /// The unanswered questions of `cman` commands, each with the channel for its reply.
     questions: Vec<(Subject, Sender<Vec<Line>>)>,
     /// `Some` while the keeper exits. The value says whether the cluster daemon, cmand, is still
@@ -105,6 +108,7 @@ impl Follower {
             is_complete: false,
             orders: VecDeque::new(),
             due: VecDeque::new(),
+            reloaded: Vec::new(),
             questions: Vec::new(),
             ending: None,
             boot: None,
@@ -183,6 +187,9 @@ impl Follower {
             self.carry_out_orders(&mut manager)?;
             if let Some(slot) = self.due.pop_front() {
                 self.observe(slot, &mut manager)?;
+            } else if let Some(slot) = self.reloaded.pop() {
+                self.mark_outdated(slot);
+                self.observe(slot, &mut manager)?;
             }
 
             // The files and the answers are derived from the compositions, so they wait until all
@@ -195,14 +202,16 @@ impl Follower {
             if self.is_composed() {
                 self.answer(&mut manager)?;
                 // The cache is needed only while compositions are being read.
-                self.definitions.clear();
+                if self.reloaded.is_empty() {
+                    self.definitions.clear();
+                }
             }
 
             self.review(&mut manager)?;
             self.handle_signals(&mut manager)?;
             self.advance_steps();
 
-            if self.due.is_empty() {
+            if self.due.is_empty() && self.reloaded.is_empty() {
                 let timeout = Timespec::try_from(self.review_at.since(clock::now())).ok();
                 let waker = PollFd::new(&self.waker, PollFlags::IN);
                 let mut fds = [waker, manager.poll_fd(), self.mounts.poll_fd()];
@@ -299,6 +308,28 @@ impl Follower {
         self.invalidate(|_| true);
     }
 
+    /// After a reload, the services that have no complete answer yet are read again at once, and the
+    /// others in the background.
+    fn on_reloaded(&mut self) {
+        self.boot = None;
+        self.definitions.clear();
+        self.are_files_due = true;
+        self.reloaded = self.services.iter().map(|service| service.watch.slot).collect();
+
+        let subjects = self.questions.iter().map(|(subject, _)| subject.clone());
+        let subjects: Vec<_> = subjects.collect();
+        self.invalidate(|service| {
+            let is_asked = |subject: &Subject| matches!(subject, Subject::Unit(unit) if *unit == service.watch.unit);
+            service.last.obstacle.is_some() || subjects.iter().any(is_asked)
+        });
+    }
+
+    fn mark_outdated(&mut self, slot: u64) {
+        for service in self.services.iter_mut().filter(|service| service.watch.slot == slot) {
+            service.is_outdated = true;
+        }
+    }
+
     /// Marks the compositions of these services as out of date, and queues their observation.
     fn invalidate(&mut self, is_affected: impl Fn(&TrackedService) -> bool) {
         for service in self.services.iter_mut().filter(|service| is_affected(service)) {
@@ -327,6 +358,9 @@ impl Follower {
                 self.definitions.clear();
                 self.check_requirements();
                 // The main thread is waiting for the effect, so observe this service next.
+                if self.reloaded.contains(&slot) {
+                    self.mark_outdated(slot);
+                }
                 self.due.retain(|other| *other != slot);
                 self.due.push_front(slot);
             }
@@ -369,10 +403,14 @@ impl Follower {
             let list = steps.as_ref().map(|steps| steps.list.clone());
             let composition =
                 self.compose(&watch.unit.clone(), list.as_ref(), &former.clone(), manager)?;
-            self.are_files_due |= composition != self.services[index].composition;
+            let has_changed = composition != self.services[index].composition;
+            self.are_files_due |= has_changed;
             self.services[index].set_composition(composition);
+            self.reloaded.retain(|other| *other != slot);
             self.resolve_conflicts(index);
-            self.check_requirements();
+            if has_changed {
+                self.check_requirements();
+            }
         }
 
         self.services[index].observe(manager, &mut self.mounts)?;
@@ -525,9 +563,13 @@ impl Follower {
 
         for (service, written) in self.services.iter_mut().zip(written) {
             let (Some(steps), Some(written)) = (&mut service.steps, written) else { continue };
+            // systemd has only now read the generated units of this service.
+            if written == Ok(true) && loaded.is_ok() {
+                service.is_outdated = true;
+            }
             let result =
                 written.and_then(|needs_reload| if needs_reload { loaded.clone() } else { Ok(()) });
-            if steps.set_installation(result) {
+            if steps.set_installation(result) || service.is_outdated {
                 enqueue(&mut self.due, service);
             }
         }
@@ -541,7 +583,7 @@ impl Follower {
             other => other?,
         }
         self.blocks.is_loaded = true;
-        self.invalidate(|service| service.steps.is_some());
+        self.on_reloaded();
         Ok(Ok(()))
     }
 
@@ -673,8 +715,7 @@ impl Follower {
         loop {
             match manager.next_change()? {
                 Some(Change::Reloaded) => {
-                    self.are_files_due = true;
-                    self.invalidate_all();
+                    self.on_reloaded();
                     // systemd forgets how to stop a unit whose file was missing at the reload, so
                     // restore such files at once.
                     for index in 0..self.services.len() {
@@ -686,10 +727,10 @@ impl Follower {
                 {
                     unknown_units.insert(unit);
                 }
-                Some(Change::Job(unit)) => self.enqueue_if(|service, _| service.has(&unit)),
+                Some(Change::Job(unit)) => self.observe_next(|service| service.has(&unit)),
                 // Inactive units are ignored to avoid an endless loop: asking about one loads it,
                 // which causes this signal again.
-                Some(Change::State(unit)) => self.enqueue_if(|service, _| service.is_live(&unit)),
+                Some(Change::State(unit)) => self.observe_next(|service| service.is_live(&unit)),
                 // Examining a unit calls systemd, which may buffer further signals. So that happens
                 // within this loop.
                 None => match unknown_units.pop_first() {
@@ -700,6 +741,15 @@ impl Follower {
         }
         self.enqueue_if(TrackedService::have_mounts_changed);
         Ok(())
+    }
+
+    /// Puts these services at the front of the queue. A reload causes a signal for every unit, and a
+    /// crash right after it must not wait for all of those.
+    fn observe_next(&mut self, is_affected: impl Fn(&TrackedService) -> bool) {
+        for service in self.services.iter().filter(|service| is_affected(service)) {
+            self.due.retain(|other| *other != service.watch.slot);
+            self.due.push_front(service.watch.slot);
+        }
     }
 
     fn enqueue_if(&mut self, has_changed: impl Fn(&TrackedService, &Mounts) -> bool) {

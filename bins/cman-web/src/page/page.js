@@ -3,6 +3,12 @@
 
 // Together with the age of the data, a change is visible within a second.
 const PAUSE_MS = 400;
+// A page in the background only has to keep its title true.
+const HIDDEN_PAUSE_MS = 3000;
+// Older data is greyed out, as when a phone wakes up.
+const FRESH_MS = 5000;
+// Further outages are only counted.
+const OUTAGES_LISTED = 30;
 // A server that takes longer is down.
 const PATIENCE_MS = 5000;
 // The time line moves on after this time even if nothing happens.
@@ -27,6 +33,9 @@ let shown = {};
 let past = [];
 let histories = new Map();
 let drawnAt = 0;
+// When the data on the page was read: by the browser's clock, and as a text of the node's clock.
+let lastRead = null;
+let drafts = [];
 
 function add(parent, name, attributes = {}, text = "") {
   const space = parent instanceof SVGElement ? SVG : parent.namespaceURI;
@@ -41,6 +50,29 @@ function write(parent, text) {
   text.split(/`([^`]*)`/).forEach((part, index) => (index % 2 ? add(parent, "code", {}, part) : parent.append(part)));
 }
 
+// Returns an empty copy of an element. `publish` then changes only what differs, so that selected
+// text stays selected.
+function draft(id) {
+  const copy = get(id).cloneNode(false);
+  drafts.push([get(id), copy]);
+  return copy;
+}
+
+function publish() {
+  for (const [old, fresh] of drafts.splice(0)) patchChildren(old, fresh);
+}
+
+function patchChildren(old, fresh) {
+  const [olds, freshes] = [[...old.childNodes], [...fresh.childNodes]];
+  freshes.forEach((child, index) => {
+    const former = olds[index];
+    if (!former) old.append(child);
+    else if (former.cloneNode(false).isEqualNode(child.cloneNode(false))) patchChildren(former, child);
+    else former.replaceWith(child);
+  });
+  olds.slice(freshes.length).forEach((child) => child.remove());
+}
+
 function empty(id) {
   get(id).replaceChildren();
   return get(id);
@@ -53,6 +85,7 @@ function time(ms, now) {
 }
 
 function duration(ms) {
+  if (ms < 10) return "a moment";
   if (ms < 1000) return `${ms} ms`;
   if (ms < 10000) return `${Number((ms / 1000).toFixed(1))} s`;
   const seconds = Math.round(ms / 1000);
@@ -102,7 +135,8 @@ function drawNode(rows, node, now) {
   const details = now.details[node.id];
   const guard = details.guard_ms === null ? "none" : `ready (${Math.ceil(details.guard_ms / 1000)} s)`;
   for (const [label, value] of Object.entries({
-    since: node.since && time(Date.parse(node.since), now),
+    // The time belongs to the node's membership, and not to a lack of quorum.
+    since: text === node.state_text ? node.since && time(Date.parse(node.since), now) : null,
     address: details.addresses.join(", "),
     votes: details.votes,
     release: details.release,
@@ -123,19 +157,18 @@ function drawArbiter(rows, arbiter) {
 
 function drawTroubles(troubles) {
   get("problems").hidden = !troubles.length;
-  const list = empty("troubles");
+  const list = draft("troubles");
   for (const problem of troubles) {
     const { severity, text, code } = problem;
     const item = add(list, "li", { class: severity === "critical" ? "urgent" : "" });
     write(item, text);
     drawCountdown(item, problem);
     add(item, "span", { class: "faint" }, `[${code}]`);
-    for (const line of problem.log ?? []) add(item, "div", { class: "faint" }, `log on ${line.node}: ${line.text}`);
   }
 }
 
 function drawNodes(now) {
-  const rows = empty("nodes");
+  const rows = draft("nodes");
   const { nodes } = now.overview;
   const isLost = (node) => nodes.length > NODES_MESHED && node.state !== "member";
   for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) drawNode(rows, node, now);
@@ -144,7 +177,7 @@ function drawNodes(now) {
 
 function drawServices(services, now) {
   get("managed").hidden = !services.length;
-  const rows = empty("managed-rows");
+  const rows = draft("managed-rows");
   for (const service of services) {
     const row = add(rows, "tr", { class: "node" });
     add(row, "td", { class: "name" }, service.name);
@@ -154,7 +187,9 @@ function drawServices(services, now) {
     drawCountdown(state, service);
     add(row, "td", { "data-label": "node" }, service.node ?? "");
     const present = histories.get(service.name)?.at(-1);
-    add(row, "td", { "data-label": "since" }, present ? time(Date.parse(present.since), now) : "");
+    // An outage is recorded only once the node that has fallen silent is removed.
+    const isCurrent = present && (present.state === "running") === (service.state === "running");
+    add(row, "td", { "data-label": "since" }, isCurrent ? time(Date.parse(present.since), now) : "");
     // Only a service that is running has a standby.
     const isRunning = service.state === "running";
     const standby = isRunning ? service.standby.join(", ") || "none" : "";
@@ -181,8 +216,8 @@ function drawOutages(now) {
     .filter((period) => !["running", "unknown"].includes(period.state))
     .sort((one, other) => Date.parse(other.since) - Date.parse(one.since));
   get("outages").hidden = !outages.length;
-  const rows = empty("outage-rows");
-  for (const { service, state, since, length_ms, node, next, cause } of outages) {
+  const rows = draft("outage-rows");
+  for (const { service, state, since, length_ms, node, next, cause } of outages.slice(0, OUTAGES_LISTED)) {
     const row = add(rows, "tr", { class: "node" });
     add(row, "td", { class: "name" }, service);
     add(row, "td", {}, time(Date.parse(since), now));
@@ -192,11 +227,13 @@ function drawOutages(now) {
     add(row, "td", { "data-label": "node" }, [...new Set([node, next?.node])].filter(Boolean).join(" → "));
     write(add(row, "td", { "data-label": "cause" }), state === "down" ? cause : `planned: ${cause ?? "an operator stopped it"}`);
   }
+  const omitted = outages.length - OUTAGES_LISTED;
+  if (omitted > 0) write(add(add(rows, "tr"), "td", { class: "faint", colspan: 5 }), `${omitted} earlier ones: see \`cman why SERVICE\``);
 }
 
 // Each event begins with its date and time.
 function drawEvents(events) {
-  const list = empty("events");
+  const list = draft("events");
   for (const event of [...events].reverse()) {
     const item = add(list, "li");
     add(item, "time", {}, event.slice(0, 19));
@@ -288,10 +325,13 @@ function periods(value, end) {
 // The periods of a node. This node records nothing while its daemon does not run.
 function membership(node, ownId, end) {
   const members = new Set();
+  // A node that was added later, or has replaced another one, was not down before.
+  let hasJoined = false;
   const state = (change) => {
+    hasJoined ||= change.joined.includes(node.id);
     change.joined.forEach((id) => members.add(id));
     change.left.forEach((id) => members.delete(id));
-    if (!members.has(ownId)) return null;
+    if (!members.has(ownId) || !hasJoined) return null;
     if (change.quorate) return members.has(node.id) ? "yes" : "no";
     return members.has(node.id) ? "no" : "away";
   };
@@ -314,7 +354,7 @@ function ticks(start, end, width, now) {
 }
 
 function drawTimeline(now) {
-  const end = Date.now();
+  const end = now.at_ms;
   const start = Math.max(end - DAY_MS, past.length ? Math.min(past[0].at_ms, end - 120000) : 0);
   const line = empty("timeline");
   const part = (at) => (Math.max(at, start) - start) / (end - start);
@@ -350,7 +390,7 @@ function drawTimeline(now) {
   for (const at of marks.filter((at) => (1 - part(at)) * axis.clientWidth > TICK_PIXELS / 2)) {
     add(axis, "span", {}, time(at, now).slice(11, 16)).style.left = `${part(at) * 100}%`;
   }
-  drawnAt = end;
+  drawnAt = Date.now();
 }
 
 async function load(file) {
@@ -362,55 +402,65 @@ async function load(file) {
 
 function drawHead(style, verdict, explanation, reason) {
   document.documentElement.className = style;
-  get("verdict").textContent = verdict;
-  get("explanation").textContent = explanation;
-  write(empty("reason"), reason);
+  write(draft("verdict"), verdict);
+  write(draft("explanation"), explanation);
+  write(draft("reason"), reason);
+  publish();
   document.title = `${verdict}: ${get("viewer").textContent || "cluster"}`;
 }
 
 // What is below the heading is out of date then.
 function fail(verdict, explanation, reason) {
   shown = {};
-  drawHead("unknown", verdict, explanation, reason);
+  const age = lastRead ? ` The data below is from ${lastRead.text}, ${duration(1000 * Math.ceil((Date.now() - lastRead.at) / 1000))} ago.` : "";
+  drawHead("unknown", verdict, explanation + age, reason);
   get("main").className = "old";
 }
 
 async function update() {
-  const text = await load("now");
-  const now = JSON.parse(text);
-  if (now.error) return fail("NO DAEMON", "cman is not responding on this node. The other nodes may be fine.", now.error);
+  const now = JSON.parse(await load("now"));
+  const text = JSON.stringify({ ...now, at_ms: 0 });
+  if (now.error) return fail("NO DAEMON", "cman is not responding on this node. The other nodes may be fine. On this node, run `systemctl status cman`.", now.error);
   now.overview.nodes.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
   const isNew = now.revision !== shown.revision;
   if (isNew) {
-    past = JSON.parse(await load("past"));
-    histories = new Map(Object.entries(JSON.parse(await load("history"))));
+    const loaded = await Promise.all([load("past"), load("history")]).catch(() => null);
+    // The daemon or the server has just ended, and the next round will tell which.
+    if (!loaded) return;
+    past = JSON.parse(loaded[0]);
+    histories = new Map(Object.entries(JSON.parse(loaded[1])));
     drawOutages(now);
   }
+  lastRead = { at: Date.now(), text: time(now.at_ms, now) };
   get("main").hidden = false;
   if (isNew || Date.now() - drawnAt > REDRAW_MS) drawTimeline(now);
   if (text === shown.text) return;
   const { overview } = now;
   const ownName = overview.nodes.find((node) => node.id === now.node)?.name ?? "this node";
-  get("viewer").textContent = `Cluster ${overview.cluster}, as ${ownName} sees it`;
-  drawHead(overview.health, now.verdict, now.explanation, overview.reason);
+  draft("viewer").append(`Cluster ${overview.cluster}, as ${ownName} sees it`);
   get("main").className = "";
   // Only root may list them.
   get("groups").hidden = !overview.services?.length;
-  get("groups").textContent = `Groups: ${overview.services?.join(", ")}`;
+  draft("groups").append(`Groups: ${overview.services?.join(", ")}`);
   drawTroubles(now.troubles);
   drawEvents(overview.events);
   drawNodes(now);
   drawServices(overview.managed_services ?? [], now);
   drawMap(now, ownName);
-  get("footer").textContent = `Times are in the time zone of ${ownName}. This page is read-only.`;
+  draft("footer").append(`Times are in the time zone of ${ownName}. This page is read-only.`);
+  drawHead(overview.health, now.verdict, now.explanation, overview.reason);
   shown = { text, revision: now.revision };
 }
 
 async function run() {
-  // A page that nobody sees costs nothing.
+  if (lastRead && shown.text && Date.now() - lastRead.at > FRESH_MS && !document.hidden) fail("UPDATING", "This page has been asleep.", "");
   const lost = (error) => fail("NO CONNECTION", "Your browser cannot reach this node. Try the page of another node.", error.message);
-  if (!document.hidden) await update().catch(lost);
-  setTimeout(run, PAUSE_MS);
+  await update().catch(lost);
+  await new Promise((wake) => {
+    setTimeout(wake, document.hidden ? HIDDEN_PAUSE_MS : PAUSE_MS);
+    document.onvisibilitychange = wake;
+  });
+  run();
 }
 // The number of ticks depends on the width.
 addEventListener("resize", () => (drawnAt = 0));

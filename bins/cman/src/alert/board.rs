@@ -7,27 +7,43 @@
 
 use crate::ui::{Common, output};
 use cman_client::{
-    Connection, LockSession, Socket,
+    Connection, Lease, LockSession, Socket,
     locks::{ListedLock, LockChange, RequestId},
 };
 use cman_tool_support::Failure;
+use cman_types::NodeId;
 use cman_verdict::alerts::requests::Notice;
 use std::time::Duration;
 
 /// The connections to the daemon. Dropping them withdraws the notices.
 pub(super) struct Board {
     pub(super) daemon: Connection,
+    /// The names of the cluster and of this node, and its id. They last as long as the daemon.
+    pub(super) cluster: String,
+    pub(super) node_name: String,
+    pub(super) node: NodeId,
+    lease: Lease,
     session: LockSession,
     published: Vec<(Notice, RequestId)>,
 }
 
 impl Board {
     pub(super) fn open(common: &Common) -> Result<Self, Failure> {
+        let mut daemon = common.connect_admin()?;
+        let status = daemon.status()?;
         Ok(Self {
-            daemon: common.connect_admin()?,
+            daemon,
+            cluster: status.cluster,
+            node_name: status.node_name,
+            node: status.node,
+            lease: Lease::open(&common.run_dir)?,
             session: LockSession::open(&common.run_dir, Socket::Admin, output::program())?,
             published: Vec::new(),
         })
+    }
+
+    pub(super) fn is_quorate(&mut self) -> bool {
+        self.lease.is_quorate()
     }
 
     /// The requests that carry the notices of all members.

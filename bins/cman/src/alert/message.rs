@@ -8,9 +8,9 @@
 use crate::ui::json::Schema;
 use cman_client::ipc::{
     NodeStatus,
-    forecast::ServiceForecast,
     outages::ServiceOutage,
     problems::{Problem, ProblemCode},
+    services::ServiceStatus,
 };
 use cman_overview::{Health, history::name, time};
 use cman_types::{Span, text::one_line};
@@ -42,7 +42,7 @@ pub(super) struct Headline {
     pub(super) title: &'static str,
     pub(super) explanation: String,
     /// The state of each service, which includes the last log lines of its failed systemd units.
-    pub(super) services: Vec<ServiceForecast>,
+    pub(super) services: Vec<ServiceStatus>,
 }
 
 /// One message. Its fields are those of the file `CMAN_ALERT_JSON`.
@@ -275,7 +275,7 @@ fn body(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
 
 /// What the failed units of the services in a message have logged last.
 fn log_lines(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> Vec<String> {
-    let is_named = |service: &&ServiceForecast| {
+    let is_named = |service: &&ServiceStatus| {
         report.outages.iter().any(|outage| outage.service == service.name)
             || report
                 .problems
@@ -325,6 +325,7 @@ fn name_of_ended_problem(problem: &Problem, nodes: &[NodeStatus]) -> String {
         (ProblemCode::ServiceDown, _, Some(service)) => {
             format!("the outage of {service}")
         }
+        (ProblemCode::JobLost, _, Some(job)) => format!("the alarm about the lost run of {job}"),
         (ProblemCode::FencingOpen, Some(node), _) => format!("the wait for fencing {node}"),
         (ProblemCode::ServiceObstacle, Some(node), Some(service)) => {
             format!("the fault that kept {service} from running on {node}")

@@ -14,7 +14,6 @@ use crate::ui::output;
 use cman_client::{
     Connection,
     ipc::{
-        fencing::Standing,
         outages::ServiceOutage,
         problems::{Problem, ProblemCode},
     },
@@ -22,7 +21,7 @@ use cman_client::{
 };
 use cman_config::AlertConfig;
 use cman_io::clock;
-use cman_overview::{Health, Overview};
+use cman_overview::{Health, Verdict};
 use cman_reports::{Clause, Content};
 use cman_tool_support::Failure;
 use cman_types::Instant;
@@ -38,6 +37,7 @@ use std::{
 
 /// After a failure of the operator's alert command, the other nodes get this long to try (AL-07).
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
+const PATH_MEASUREMENT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The state of alerting on this node.
 pub(super) struct Sender {
@@ -46,6 +46,7 @@ pub(super) struct Sender {
     /// The nodes that were added recently, and whose absence is no failure.
     newcomers: Newcomers,
     origin: Origin,
+    measure_paths_at: Instant,
     /// When and why the last run of the command failed; `None` after a success.
     failure: Option<(Instant, String)>,
     /// The outcome of each open test, by its id.
@@ -59,6 +60,7 @@ impl Sender {
             config,
             newcomers: Newcomers::default(),
             origin: Origin::default(),
+            measure_paths_at: Instant::ZERO,
             failure: None,
             tests: BTreeMap::new(),
         }
@@ -68,7 +70,7 @@ impl Sender {
         &self.config
     }
 
-    /// Names the cluster and this node in messages, as long as no daemon has done so.
+    /// Names the cluster and this node in messages.
     pub(super) fn set_origin(&mut self, cluster: &str, node: &str) {
         cluster.clone_into(&mut self.origin.cluster);
         node.clone_into(&mut self.origin.node);
@@ -77,9 +79,7 @@ impl Sender {
     /// Does one round of work. `config_version` is the version of the configuration from which the
     /// alert command comes.
     pub(super) fn step(&mut self, board: &mut Board, config_version: u64) -> Result<(), Failure> {
-        let status = board.daemon.status()?;
-        self.origin.cluster = status.cluster;
-        self.origin.node = status.node_name;
+        self.set_origin(&board.cluster, &board.node_name);
 
         // The notices travel as lock requests. They are published again after each run of the alert
         // command, whose outcome changes them.
@@ -88,7 +88,7 @@ impl Sender {
         self.answer_tests(&mut board.daemon, &locks, config_version)?;
         board.publish(&self.notices())?;
 
-        if requests::is_standby(status.node, status.quorum.quorate, &locks) {
+        if requests::is_standby(board.node, board.is_quorate(), &locks) {
             self.schedule.stand_by(clock::now());
             return Ok(());
         }
@@ -133,15 +133,18 @@ impl Sender {
     /// Passes the present problems and outages to the schedule, and returns the headline for a
     /// message.
     fn observe(&mut self, daemon: &mut Connection) -> Result<Headline, Failure> {
-        let overview = Overview::read(daemon)?;
-        let fencing = daemon.fencing_status()?;
+        let now = clock::now();
+        let overview = daemon.cluster_state(now >= self.measure_paths_at)?;
+        // With a single link, the paths are measured only on request, and that keeps all nodes
+        // busy. So it is done now and then, and continued while a path loses probes.
+        if overview.paths.iter().any(|path| path.loss > 0) {
+            self.measure_paths_at = now;
+        } else if now >= self.measure_paths_at {
+            self.measure_paths_at = now + PATH_MEASUREMENT_INTERVAL;
+        }
 
-        // A node that has left cleanly, or that has yet to join, is absent on purpose.
-        let left = fencing.with(Standing::Left).map(|left| left.node);
-        let newcomers = self.newcomers.among(&overview.nodes);
-        let work = PlannedWork::of(&overview.facts(), left.chain(newcomers));
-
-        let verdict = overview.verdict();
+        let work = PlannedWork::of(&overview, self.newcomers.among(&overview.nodes));
+        let verdict = Verdict::of(&overview);
         let problems: Vec<_> =
             verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
         self.schedule.on_verdict(clock::now(), &problems, &work);
@@ -156,7 +159,7 @@ impl Sender {
             health: verdict.health,
             title: verdict.title(),
             explanation: verdict.explanation(),
-            services: overview.forecast.services.clone(),
+            services: overview.services.clone(),
         })
     }
 
@@ -190,7 +193,7 @@ impl Sender {
 
         // Some open test has no outcome yet.
         if self.tests.len() < open.len() {
-            let health = Overview::read(daemon)?.verdict().health;
+            let health = Verdict::of(&daemon.cluster_state(false)?).health;
             let outcome = self.send(&Message::test(&self.origin, health));
             for id in open {
                 self.tests.entry(id).or_insert_with(|| outcome.clone());

@@ -13,8 +13,8 @@ use crate::config::{
     survival::{Electorate, Survival},
 };
 use cman_config::{Config, GuardConfig, Parsed, shown};
-use cman_failover_plan::TakeoverTimes;
 use cman_quorum::guard::Guard;
+use cman_verdict::failover::TakeoverTimes;
 use core::time::Duration;
 use serde::Serialize;
 

@@ -2,8 +2,8 @@
 
 use super::survival::{Electorate, Survival};
 use cman_config::{Config, GUARD_AGENT, NodeConfig, Parsed};
-use cman_failover_plan::TakeoverTimes;
 use cman_quorum::Timing;
+use cman_verdict::failover::TakeoverTimes;
 use core::time::Duration;
 
 /// The timeouts of the protocol. They are longer than usual while a maintenance is configured.
@@ -17,7 +17,7 @@ pub(crate) fn takeover_times(parsed: &Parsed) -> TakeoverTimes {
     // the vote of the witness, a tie-breaker on shared storage.
     let needs_witness = parsed.config.voting_witness().is_some()
         && Electorate::new(parsed, None).losses_survived(Survival::Continues) == Some(0);
-    TakeoverTimes::of(parsed, needs_witness)
+    TakeoverTimes::of(&parsed.config, &parsed.fencing, needs_witness)
 }
 
 /// The time from the failure of a node until others may start all of its services (LK-04, LK-12).

@@ -24,9 +24,9 @@ use crate::{
 };
 use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod, FenceOption};
-use cman_failover_plan::AGENT_TIME_LIMIT;
 use cman_service::steps::is_worth_hiding;
 use cman_tool_support::fence_agent::ONLY_ABSENT_ENV;
+use cman_verdict::failover::AGENT_TIME_LIMIT;
 use std::{
     collections::BTreeMap,
     fmt::Write,

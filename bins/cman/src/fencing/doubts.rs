@@ -6,10 +6,10 @@ use cman_client::{
     locks::{LockChange, LockName, RequestId},
 };
 use cman_config::FenceMethod;
-use cman_failover_plan::doubts::{Doubts, Findings, MethodId};
 use cman_io::replace_file;
 use cman_reports::{Content, Topic};
 use cman_types::{NodeId, hash::fnv_1a};
+use cman_verdict::failover::doubts::{Doubts, Findings, MethodId};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt::Write,

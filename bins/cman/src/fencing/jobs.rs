@@ -26,13 +26,13 @@ use crate::{
 };
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, Parsed};
-use cman_failover_plan::doubts::Doubts;
 use cman_io::{lease_page::LeaseReader, lock::Lock};
 use cman_replicated::fencing::{
     Decision, FencingStatus, NodeFencing, Standing, automatic::JobOutcome,
     storage_checks::StorageJob,
 };
 use cman_types::{Instant, NodeId};
+use cman_verdict::failover::doubts::Doubts;
 use std::{
     sync::{
         Arc,

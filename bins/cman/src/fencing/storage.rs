@@ -20,8 +20,8 @@ use super::{
     target::Target,
 };
 use cman_config::{DISKS_OPTION, FenceDevice, FenceOption};
-use cman_failover_plan::AGENT_TIME_LIMIT;
 use cman_tool_support::Failure;
+use cman_verdict::failover::AGENT_TIME_LIMIT;
 
 /// The agents compare keys as text with what the tools print: hexadecimal, in lower case, and
 /// without a prefix. They would register a key in another form, but never find and remove it.

@@ -2,7 +2,7 @@
 
 use crate::fencing::description::Description;
 use cman_config::FenceDevice;
-use cman_failover_plan::AGENT_TIME_LIMIT;
+use cman_verdict::failover::AGENT_TIME_LIMIT;
 use std::time::Duration;
 
 /// The highest limit that options can lead to.

@@ -18,7 +18,7 @@ use crate::ui::output;
 use cman_client::{
     Error, LockSession, Socket,
     connection::REPLY_TIMEOUT,
-    locks::{Grant, Hindrance, LockChange, LockEnd, LockTerms, Payload, RequestId, STOP_TIME},
+    locks::{Grant, Hindrance, LockChange, LockEnd, LockTerms, RequestId, STOP_TIME},
 };
 use cman_io::{
     clock,
@@ -26,6 +26,7 @@ use cman_io::{
     sched,
     signal_queue::{self, SignalQueue},
 };
+use cman_reports::{Content, JobMark};
 use cman_tool_support::Failure;
 use cman_types::Instant;
 use rustix::process::{Signal, getpid, kill_process};
@@ -140,10 +141,10 @@ impl HeldLock {
         self.grant.token
     }
 
-    /// Tells the other nodes that no job runs under this lock any more.
-    pub(super) fn remove_job_mark(&mut self) {
+    /// Tells all members how far the job has got.
+    pub(super) fn mark(&mut self, mark: JobMark) {
         // If the connection is broken, the next check reports the lock as lost.
-        let _ignored = self.request.session.amend(self.request.id, Payload::default());
+        let _ignored = self.request.session.amend(self.request.id, mark.to_payload());
     }
 
     /// The signals that would otherwise end or stop this process.

@@ -13,7 +13,6 @@ use super::{
     held_lock::{HeldLock, Miss},
     holding::{self, Outcome},
     job::Job,
-    job_mark::JobMark,
     parse_name,
     supervisor::{self, Ending},
 };
@@ -25,7 +24,7 @@ use cman_client::{
 };
 use cman_io::clock;
 use cman_overview::history;
-use cman_reports::Content;
+use cman_reports::{Content, JobMark};
 use cman_tool_support::Failure;
 use cman_types::{Instant, Span};
 use rustix::process::{Signal, getpid};
@@ -103,7 +102,7 @@ impl Run {
         let is_verbose = self.is_verbose();
         let is_try = self.is_try || is_verbose;
         let note = self.note_text();
-        let payload = JobMark.to_payload();
+        let payload = JobMark::Waiting.to_payload();
         let mut terms = LockTerms { is_try, note, payload, ..LockTerms::new(self.name.clone()) };
 
         let name = &self.name;
@@ -149,9 +148,11 @@ impl Run {
     /// Runs the job, releases the lock, and returns the exit status for this process.
     fn run_locked(&self, mut lock: HeldLock) -> Result<u8, Failure> {
         let hold_until = lock.held_at + self.hold_for.unwrap_or_default();
+        lock.mark(JobMark::Running);
         let job = match self.start(lock.token()) {
             Ok(job) => job,
             Err(failure) => {
+                lock.mark(JobMark::Ended(failure.status));
                 lock.release();
                 return Err(failure);
             }
@@ -167,10 +168,13 @@ impl Run {
             return Err(Failure::new("The supervisor of the command was killed.", advice));
         }
 
+        // From now on the lock is kept only for `--hold-for`, so `cman node drain`, which frees
+        // this node of all work, does not wait for it.
+        lock.mark(match (outcome.cut_short, outcome.ending) {
+            (None, Some(ending)) => JobMark::Ended(ending.status()),
+            _ => JobMark::CutShort,
+        });
         if outcome.interrupt.is_none() && clock::now() < hold_until {
-            // The lock is now kept only for `--hold-for`. It no longer counts as a job, so that
-            // `cman node drain`, which frees this node of all work, does not wait for it.
-            lock.remove_job_mark();
             holding::keep(&mut lock, hold_until);
         }
         lock.release();

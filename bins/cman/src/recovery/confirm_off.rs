@@ -19,9 +19,9 @@ use crate::{
     witness::{members::Members, take},
 };
 use cman_client::ipc::fencing::FencingStatus;
-pub(crate) use cman_failover_plan::recovery::Purpose;
-use cman_failover_plan::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
 use cman_tool_support::Failure;
+pub(crate) use cman_verdict::failover::recovery::Purpose;
+use cman_verdict::failover::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
 use serde::Serialize;
 use std::time::Duration;
 

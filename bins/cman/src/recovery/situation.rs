@@ -6,8 +6,8 @@
 
 use crate::ui::Common;
 use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
-use cman_failover_plan::recovery::{AbsentNode, Situation, TieBreaker};
 use cman_tool_support::Failure;
+use cman_verdict::failover::recovery::{AbsentNode, Situation, TieBreaker};
 
 pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let mut daemon = common.connect_admin()?;

@@ -9,7 +9,8 @@ use crate::ui::{Answer, Common};
 use cman_client::{
     Connection,
     ipc::{
-        NodeStatus, copies::DataCopy, forecast::Forecast, nodes::NodeState, services::ServiceStatus,
+        ClusterState, NodeStatus, copies::DataCopy, diagnosis::Diagnosis, nodes::NodeState,
+        services::ServiceStatus,
     },
     locks::ListedLock,
 };
@@ -41,18 +42,16 @@ pub(super) struct Snapshot {
     /// holder is never seen together with the status from the time of the former one.
     requests: Vec<ListedLock>,
     services: Vec<ServiceStatus>,
-    /// What the cluster is going to do next, such as retrying a start that has failed.
-    forecast: Forecast,
+    pub(super) diagnosis: Diagnosis,
     pub(super) is_quorate: bool,
 }
 
 impl Snapshot {
     pub(super) fn read(daemon: &mut Connection) -> Result<Self, Failure> {
-        let nodes = daemon.nodes()?.nodes;
         let requests = daemon.service_locks()?;
-        let (services, forecast) = services::read(daemon)?;
-        let is_quorate = daemon.status()?.quorum.quorate;
-        Ok(Self { nodes, requests, services, forecast, is_quorate })
+        let ClusterState { status, nodes, services, diagnosis, .. } =
+            daemon.cluster_state(false)?;
+        Ok(Self { nodes, requests, services, diagnosis, is_quorate: status.quorum.quorate })
     }
 
     pub(super) fn reports(&self, service: &str) -> Reports<'_> {
@@ -70,8 +69,8 @@ impl Snapshot {
     /// Whether `node`, or any node if that is `None`, is waiting after a failure before it takes
     /// the service again.
     pub(super) fn is_backing_off(&self, service: &str, node: Option<NodeId>) -> bool {
-        let Some(forecast) = self.forecast.of_service(service) else { return false };
-        let mut pausing = forecast.failures.iter().filter(|failure| failure.pause.is_some());
+        let status = self.status(service);
+        let mut pausing = status.failures.iter().filter(|failure| failure.pause.is_some());
         pausing.any(|failure| node.is_none_or(|node| node == failure.node))
     }
 
@@ -99,7 +98,6 @@ impl Snapshot {
 
     pub(super) fn row(&self, service: &str) -> ServiceRow {
         ServiceRow::new(&self.status(service), &self.nodes)
-            .with_forecast(&self.forecast, &self.nodes)
     }
 
     pub(super) fn is_member(&self, id: NodeId) -> bool {
@@ -125,11 +123,8 @@ pub(super) fn empty_answer() -> Answer {
 
 /// `cman service list`.
 pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
-    let mut daemon = common.connect()?;
-    let nodes = daemon.nodes()?.nodes;
-    let (services, forecast) = services::read(&mut daemon)?;
-    let row = |service| ServiceRow::new(service, &nodes).with_forecast(&forecast, &nodes);
-    let rows: Vec<_> = services.iter().map(row).collect();
+    let ClusterState { nodes, services, diagnosis, .. } = common.connect()?.cluster_state(false)?;
+    let rows: Vec<_> = services.iter().map(|service| ServiceRow::new(service, &nodes)).collect();
     let json = ServicesJson { services: &rows };
     if rows.is_empty() {
         return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));
@@ -137,7 +132,6 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
 
     // A standby is a node that could take the service over. The table leaves out one on which the
     // last start has failed. The JSON keeps it, because the service can still be moved there.
-    let diagnosis = daemon.diagnosis()?;
     let shown: Vec<_> =
         rows.iter().map(|row| row.clone().with_dependable_standbys(&diagnosis, &nodes)).collect();
     let mut lines = table(&shown);

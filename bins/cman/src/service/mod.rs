@@ -49,6 +49,7 @@ use cman_service::inquiry::Question;
 use cman_tool_support::Failure;
 use composition::Description;
 use listing::Snapshot;
+use std::cell::Cell;
 use std::time::Duration;
 use waiting::Goal;
 
@@ -104,7 +105,18 @@ impl<'a> Services<'a> {
     /// `cman service remove`.
     pub(crate) fn remove(&self, name: &str) -> Result<Answer, Failure> {
         let before = self.configuration();
-        let mut answer = self.take_down(name, |file| cman_edit::remove_service(file, name))?;
+        let was_missing = Cell::new(false);
+        let edit = |file: &EditableFile| {
+            let edited = cman_edit::remove_service(file, name);
+            was_missing.set(edited.is_err());
+            edited
+        };
+        let mut answer = match self.take_down(name, edit) {
+            Err(failure) if was_missing.get() => {
+                return self.already_removed(name, before.as_ref().ok()).ok_or(failure);
+            }
+            result => result?,
+        };
         // An operator may unblock the units next, which is possible once the keepers have followed.
         if let Ok(before) = &before {
             let version = Question::Version(self.configuration()?.config_version);
@@ -114,6 +126,22 @@ impl<'a> Services<'a> {
         answer.text = format!("Service {name} has been stopped and removed.\n").into_bytes();
         answer.messages.extend(still_blocked(find(&before?, name)?, &[]));
         Ok(answer)
+    }
+
+    /// The answer if another command has removed the service, as when a playbook runs the removal on
+    /// all nodes. A name that the cluster has not known is still an error, because it may be a typo.
+    fn already_removed(&self, name: &str, before: Option<&Config>) -> Option<Answer> {
+        let mut daemon = self.common.connect_admin().ok()?;
+        let state = daemon.cluster_state(false).ok()?;
+        let was_known = before.is_some_and(|before| find(before, name).is_ok())
+            || state.outages.iter().any(|outage| outage.service == name)
+            || state.services.iter().any(|service| service.name == name);
+        if !was_known || find(&self.configuration().ok()?, name).is_ok() {
+            return None;
+        }
+        self.wait(&mut daemon, &[name], Goal::Gone).ok()?;
+        let text = format!("Service {name} has already been removed.\n");
+        Some(Answer { text: text.into_bytes(), ..listing::empty_answer() })
     }
 
     /// After a failure, a node waits for a while before it tries the service again. This ends that

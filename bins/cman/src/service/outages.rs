@@ -14,7 +14,7 @@ use cman_client::ipc::{
     services::ServiceStatus,
 };
 use cman_config::Step;
-use cman_overview::{history::name, services};
+use cman_overview::history::name;
 use cman_tool_support::Failure;
 use cman_types::NodeId;
 use cman_verdict::words::listed;
@@ -152,9 +152,8 @@ pub(crate) fn tied_services(diagnosis: &Diagnosis) -> BTreeMap<String, String> {
 }
 
 fn read(common: &Common) -> Option<(Vec<ServiceStatus>, Vec<NodeStatus>)> {
-    let mut daemon = common.connect_admin().ok()?;
-    let (services, _forecast) = services::read(&mut daemon).ok()?;
-    Some((services, daemon.nodes().ok()?.nodes))
+    let state = common.connect_admin().ok()?.cluster_state(false).ok()?;
+    Some((state.services, state.nodes))
 }
 
 fn drain_warning(services: &[ServiceStatus], id: NodeId, node: &str) -> Option<String> {
@@ -181,13 +180,9 @@ mod tests {
     fn a_drain_warns_only_of_its_services_without_a_standby() {
         let [n1, n2] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let service = |name: &str, node, standby: &[NodeId]| ServiceStatus {
-            name: name.to_owned(),
-            resources: Vec::new(),
-            state: ServiceState::Running,
             node: Some(node),
-            reason: String::new(),
             standby: standby.to_vec(),
-            obstacles: Vec::new(),
+            ..ServiceStatus::new(name, ServiceState::Running)
         };
 
         let services =

@@ -124,7 +124,7 @@ impl Services<'_> {
     pub(crate) fn show(&self, name: &str) -> Result<Answer, Failure> {
         let mut daemon = self.common.connect()?;
         let snapshot = Snapshot::read(&mut daemon)?;
-        let diagnosis = daemon.diagnosis()?;
+        let diagnosis = &snapshot.diagnosis;
         let config = self.configuration()?;
         let settings = Settings::new(find(&config, name)?, &config);
         let service = snapshot.row(name);
@@ -139,11 +139,11 @@ impl Services<'_> {
         lines.extend(settings.lines());
         // A standby is a node that could take the service over. Those on which its last start has
         // failed are left out.
-        let standby = service.clone().with_dependable_standbys(&diagnosis, &snapshot.nodes).standby;
+        let standby = service.clone().with_dependable_standbys(diagnosis, &snapshot.nodes).standby;
         if !standby.is_empty() {
             lines.push(format!("Standby: {}.", standby.join(", ")));
         }
-        lines.extend(failed_starts(name, &diagnosis));
+        lines.extend(failed_starts(name, diagnosis));
         lines.extend(service.copies_sentence());
         lines.extend(
             service.obstacles.iter().map(|obstacle| format!("It cannot run on {obstacle}.")),

@@ -8,9 +8,9 @@ use crate::{
     replies::{alone, daemon, healthy, id, joining, nodes},
     support::{Machine, Process, Ran, file, refusal, reply, stderr_on_terminal},
 };
+use cman_client::fake_daemon;
 use cman_client::ipc::{
     ClassicRequest, ErrorCode, Message, NodeStatus, NodesReply, Reply, Request, StatusReply,
-    diagnosis::Diagnosis,
     nodes::NodeState,
     problems::{Problem, ProblemCode},
     status::State,
@@ -224,13 +224,15 @@ fn a_reload_names_changes_that_need_a_restart() {
                 node 4 (n4) is new";
     let answer = daemon(healthy());
     let machine = Machine::with_daemon(move |request| {
-        if request != Request::Diagnosis {
+        if !matches!(request, Request::ClusterState { .. }) {
             return answer(request);
         }
         let needs_restart =
             |node, text| Problem::new(ProblemCode::ConfigNeedsRestart, text).on(id(node));
         let problems = vec![needs_restart(4, "on another node"), needs_restart(1, text)];
-        reply(Reply::Diagnosis(Box::new(Diagnosis { problems, ..Diagnosis::default() })))
+        let mut state = fake_daemon::cluster_state(healthy(), Vec::new());
+        state.diagnosis.problems = problems;
+        fake_daemon::state_reply(&state)
     });
 
     let ran = machine.run("version -r");

@@ -14,7 +14,6 @@ use cman_client::{
             ChangeReason, ConfigEvent, FencingChange, FencingEvent, LinkEvent, NodeChange,
             NodeEvent, OtherConfig, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent,
         },
-        forecast::Assessment,
         nodes::{Fenced, NodeState, PathKind},
         reply::{FileChunk, GroupListChunk, LogsChunk, MemberEvents, VersionReply},
         status::{HoldDown, PathTrouble, QuorumStatus, State, ViewStatus},
@@ -207,7 +206,6 @@ pub(crate) fn no_device() -> Vec<Message> {
 /// A daemon with this status that answers every request.
 pub(crate) fn daemon(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + Send + Sync {
     move |request| {
-        let diagnosis = || fake_daemon::diagnosis(&status, &nodes().nodes);
         let reply = match request {
             Request::Status => Reply::Status(Box::new(status.clone())),
             Request::Nodes => Reply::Nodes(nodes()),
@@ -224,16 +222,13 @@ pub(crate) fn daemon(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + 
                 let bytes = std::fs::read(&status.daemon.config_file).unwrap();
                 Reply::Configuration(FileChunk { bytes, last: true })
             }
-            Request::Diagnosis => Reply::Diagnosis(Box::new(diagnosis())),
-            Request::Assessment => {
-                let assessment = Assessment { diagnosis: diagnosis(), ..Assessment::default() };
-                Reply::Assessment(Box::new(assessment))
+            Request::ClusterState { .. } => {
+                return fake_daemon::state_reply(&fake_daemon::cluster_state(
+                    status.clone(),
+                    nodes().nodes,
+                ));
             }
             Request::NetworkPaths => Reply::NetworkPaths(Default::default()),
-            Request::DaemonMetrics => Reply::DaemonMetrics(Default::default()),
-            Request::Releases => Reply::Releases(Vec::new()),
-            Request::Services => Reply::Services(Vec::new()),
-            Request::Outages => Reply::Outages(Vec::new()),
             Request::Classic(ClassicRequest::FenceOpen) => Reply::FenceOpen(Vec::new()),
             Request::GroupList => return groups(),
             Request::Classic(ClassicRequest::DeviceGet) => match status.quorum_device_votes {

@@ -4,6 +4,7 @@
 //! error. The kernel may also have a DLM lockspace that no daemon manages any more. This module
 //! collects the facts, and [`Gfs2State`] decides which of them deserve an alarm.
 
+use crate::ticks::tick;
 use crate::{blocking::in_thread, context::Context};
 use cman_diagnosis::alarms::gfs2::{Gfs2State, directories};
 use cman_io::regular_file;
@@ -13,7 +14,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const FSTAB_BYTES_MAX: u64 = 1 << 20;
@@ -24,7 +24,7 @@ const MOUNTS_OF_MACHINE: &str = "/proc/1/mounts";
 pub(super) async fn run(context: Arc<Context>) {
     let mut earlier = Gfs2State::default();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         let mut state = in_thread(read_state).await;
         // On a machine without GFS2 nothing is found, and the status need not be fetched.
         if state != Gfs2State::default() {

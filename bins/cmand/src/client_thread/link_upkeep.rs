@@ -8,6 +8,7 @@
 //! daemon runs. So this task compares the machine's interfaces with the configuration every second,
 //! and asks the *engine*, the thread that owns the sockets, to open the links that are usable.
 
+use crate::ticks::tick;
 use crate::{
     blocking::in_thread,
     client_thread::monitor::publish_link_event,
@@ -38,7 +39,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Names are resolved again after so many checks.
@@ -109,7 +109,7 @@ pub(super) async fn run(context: Arc<Context>) {
     let mut opener = LinkOpener::default();
     let mut reported = Reported::default();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         let config = context.configuration.config();
         let passive = config.link_mode == LinkMode::Passive;
         // With a single link, there is nothing to watch once the engine knows that.

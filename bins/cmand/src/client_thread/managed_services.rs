@@ -5,7 +5,7 @@
 //! services can be derived from the locks. This task does that whenever the locks change, and
 //! reports only the states that last: a move gives one event, not one for each of its stages.
 
-use crate::{context::Context, handlers::diagnosis::observe};
+use crate::{context::Context, handlers::diagnosis::observe, ticks::tick};
 use cman_config::Config;
 use cman_io::clock;
 use cman_ipc::{
@@ -14,7 +14,7 @@ use cman_ipc::{
 };
 use cman_types::{Instant, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The lock changes of one move arrive within this time, and are read together.
 const GATHER_TIME: Duration = Duration::from_millis(10);
@@ -38,8 +38,10 @@ pub(crate) async fn run(context: Arc<Context>) {
         let changed = context.engine.control.services_changed.notified();
         let is_pending = is_waiting || reported.is_pending() || context.outages.log().is_pending();
         let interval = if is_pending { PENDING_CHECK_INTERVAL } else { IDLE_CHECK_INTERVAL };
-        let _elapsed = timeout(interval, changed).await;
-        sleep(GATHER_TIME).await;
+        tokio::select! {
+            () = changed => sleep(GATHER_TIME).await,
+            () = tick(interval) => {}
+        }
 
         context.outages.merge_received();
         let config = context.configuration.config();
@@ -166,7 +168,7 @@ impl LastReport {
                 self.stopped_because.clone_from(&service.reason);
                 false
             }
-            ServiceState::Starting | ServiceState::Waiting => false,
+            ServiceState::Starting | ServiceState::Waiting | ServiceState::Interrupted => false,
             ServiceState::Unknown => {
                 // This node cannot follow the service for now, so what it remembers may become
                 // outdated.
@@ -256,13 +258,9 @@ mod tests {
         let config = config();
         let mut update = |ms, state, on: Option<u32>, reason: &str| {
             let service = ServiceStatus {
-                name: "web".to_owned(),
-                resources: Vec::new(),
-                state,
                 node: on.map(node),
                 reason: reason.to_owned(),
-                standby: Vec::new(),
-                obstacles: Vec::new(),
+                ..ServiceStatus::new("web", state)
             };
             let now = Instant::ZERO + Duration::from_millis(ms);
             let events = reported.update(now, &[service], &config, |id| id != node(1) || ms < 100);

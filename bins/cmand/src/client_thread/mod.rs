@@ -7,6 +7,7 @@
 
 mod event_log;
 mod file_checks;
+mod free_memory;
 mod gfs2_checks;
 mod link_upkeep;
 pub(crate) mod managed_services;
@@ -208,6 +209,7 @@ impl ClientThread {
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
+        tasks.spawn(free_memory::run(context.clone()));
         tasks.spawn(gfs2_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
@@ -397,6 +399,7 @@ impl ClientThread {
             {
                 self.removal_mark.set()
             }
+            Event::Job(ref news) => self.context.events.on_job(news.clone()),
             Event::LockConflict(ref conflict) => {
                 health.lock_conflicts.report(clock::now(), conflict, &configuration.config());
             }

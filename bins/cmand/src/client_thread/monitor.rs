@@ -13,13 +13,14 @@
 //! members about itself.
 
 use crate::{
-    announcements::failed_paths,
+    announcements::{failed_paths, is_behind_relay},
     context::Context,
     engine::{EngineCommand, Snapshot},
     events::notifications::notify_state,
     handlers::{departure::DepartureWatch, diagnosis},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
+    ticks::tick,
 };
 use cman_diagnosis::announcement::Announcement;
 use cman_diagnosis::{LongWaits, maintenance};
@@ -35,7 +36,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{MissedTickBehavior, interval};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of the first link. The module `link_upkeep` checks the others.
@@ -45,11 +45,9 @@ const FIRST_LINK: u8 = 0;
 pub(crate) async fn run(context: Arc<Context>) {
     let mut monitor = StatusMonitor::default();
     let mut departure = DepartureWatch::default();
-    let mut ticks = interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut interface_index = context.startup.interface.index;
     loop {
-        ticks.tick().await;
+        tick(CHECK_INTERVAL).await;
         context.key_map.refresh_statistics();
         // The *engine* is the thread that runs the protocol. If it hangs, systemd's watchdog acts.
         let Ok(snapshot) = context.engine.status().await else { continue };
@@ -88,6 +86,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             }
         }
 
+        context.events.settle_unseen_runs(&snapshot.status);
         update_announcement(&context, &snapshot).await;
         // An *overlap* is a time in which a service ran on two nodes.
         crate::handlers::replacement::announce_overlaps(&context).await;
@@ -102,13 +101,15 @@ pub(crate) async fn run(context: Arc<Context>) {
 /// what it is still waiting for afterwards.
 async fn update_announcement(context: &Context, snapshot: &Snapshot) {
     let status = &snapshot.status;
-    let failed_paths = failed_paths(status);
+    let failed_paths = failed_paths(snapshot.at, status);
+    let member_since = context.events.membership_log().member_since();
     let problems = diagnosis::to_announce(context, snapshot);
     let prepared_for = maintenance::prepared_for(status, &context.configuration.config());
     let waits = LongWaits::of(status, &context.announcements.for_diagnosis()).own();
 
     let change = |announcement: &mut Announcement| {
         announcement.waits = waits;
+        announcement.member_since = member_since;
         announcement.failed_paths = failed_paths;
         announcement.problems = problems;
         announcement.prepared_for = prepared_for;
@@ -304,7 +305,7 @@ impl StatusMonitor {
                 // One member, the *coordinator*, monitors all others, but they monitor only the
                 // coordinator. So between two ordinary members, only probes show a broken path.
                 None => PathState {
-                    relayed: is_probed && node.paths.iter().all(node::PathStatus::is_down),
+                    relayed: is_behind_relay(now, status, node),
                     multicast_blocked: false,
                 },
                 // Nothing has arrived from the node for a while, so keep the last known state.

@@ -10,6 +10,7 @@
 //! A switch with ARP inspection shuts down a port that sends too many requests: Cisco's default is
 //! 15 a second. So the resets have a fixed rate, however many members are late.
 
+use crate::ticks::tick;
 use crate::{blocking::in_thread, context::Context};
 use cman_io::netlink::NetlinkClient;
 use cman_node::Status;
@@ -19,7 +20,6 @@ use netlink_packet_route::{
     neighbour::{NeighbourAttribute, NeighbourMessage, NeighbourState},
 };
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
-use tokio::time::sleep;
 
 /// The pause for each request that was reset.
 const PAUSE_PER_REQUEST: Duration = Duration::from_millis(250);
@@ -58,7 +58,11 @@ pub(super) async fn run(context: Arc<Context>) {
                 pause = LATE_CHECK_INTERVAL.max(PAUSE_PER_REQUEST * restarted.unwrap_or(0));
             }
         }
-        sleep(pause).await;
+        if pause == CHECK_INTERVAL_MAX {
+            tick(pause).await
+        } else {
+            tokio::time::sleep(pause).await
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 //! they do not know the last token, and rely on the wall clock to choose a greater one (LK-14).
 
 use crate::context::Context;
+use crate::ticks::tick;
 use cman_io::clock;
 use cman_node::Command;
 use cman_types::Instant;
@@ -20,7 +21,7 @@ pub(crate) async fn follow(context: Arc<Context>) {
     // The monotonic time and the wall-clock time of the last report.
     let mut reported: Option<(Instant, Duration)> = None;
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         let now = clock::now();
         let wall = clock::wall();
         let expected = reported.map(|(then, wall_then)| wall_then + now.since(then));

@@ -330,6 +330,15 @@ impl ClientConnection {
                 self.send_frames(self.context.events.history.latest()).await?;
                 vec![Reply::Done]
             }
+            Request::ClusterState { measures_paths } => {
+                match handlers::cluster_state(&self.context, measures_paths).await {
+                    Ok((events, replies)) => {
+                        self.send_frames(events).await?;
+                        replies
+                    }
+                    Err(error) => vec![error.into()],
+                }
+            }
             Request::MemberEvents => {
                 for (node, events) in
                     self.reader.wait(member_events::collect(&self.context)).await?

@@ -2,12 +2,13 @@
 //!
 //! The file begins with the name of its [format](crate::state_dir::file_format). Each further line
 //! has the CRC-32 of an encoded event, and the event in Base64. A damaged line is ignored. The
-//! whole file is rewritten after new events, because it is small and events are rare.
+//! whole file is rewritten after new events, because it is small and events are rare. Only
+//! the runs of jobs are frequent, so they are appended.
 //!
 //! The daemon also touches the file once a minute. If it is killed, the next daemon can tell from
 //! the modification time roughly when that happened.
 
-use super::recent_events::RecentEvents;
+use super::recent_events::{Kind, RecentEvents};
 use crate::{log::rate_limit::RateLimitedLog, state_dir::file_format::FileFormat};
 use bytes::Bytes;
 use cman_diagnosis::checked_line;
@@ -18,7 +19,7 @@ use cman_ipc::{
 };
 use std::{
     fs::{self, File},
-    io,
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -37,6 +38,8 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const BATCH_DELAY: Duration = Duration::from_millis(200);
 /// The longest time between two updates of the file's modification time.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
+/// So many events of jobs are appended before the file is rewritten without the oldest ones.
+const APPENDED_MAX: usize = 400;
 /// What the history says if a daemon could not record its end.
 const KILLED: &str = ShutdownEvent::UNRECORDED;
 /// How long the disk may take for the last events when the daemon ends.
@@ -49,8 +52,19 @@ pub(crate) struct History {
     latest: Lock<RecentEvents>,
     /// Notified when there are events that the file does not have.
     changed: Notify,
+    unstored: Lock<Unstored>,
     /// Held while the file is written.
     writing: Arc<Lock<()>>,
+}
+
+/// What the file lacks.
+#[derive(Debug, Default)]
+struct Unstored {
+    needs_rewrite: bool,
+    /// The starts and ends of jobs, which are only appended.
+    runs: Vec<Bytes>,
+    /// How many more of those the file may get before it is rewritten.
+    room_for_runs: usize,
 }
 
 impl History {
@@ -59,15 +73,41 @@ impl History {
         let path = state_dir.map(|directory| directory.join(FILE));
         let mut latest = RecentEvents::default();
         for event in path.as_deref().map(load).unwrap_or_default() {
-            push(&mut latest, event);
+            let Some(message) = event_of(&event) else { continue };
+            latest.push(event, Kind::of(&message.event));
         }
-        Self { path, latest: latest.into(), changed: Notify::new(), writing: Arc::default() }
+        Self {
+            path,
+            latest: latest.into(),
+            changed: Notify::new(),
+            unstored: Lock::default(),
+            writing: Arc::default(),
+        }
     }
 
-    /// Adds an encoded event.
-    pub(super) fn add(&self, event: Bytes) {
-        push(&mut self.latest.lock(), event);
+    pub(super) fn add(&self, message: &EventMessage) {
+        let Ok(frame) = encode(&Message::Event(message.clone())) else { return };
+        let kind = Kind::of(&message.event);
+        let frame = Bytes::from(frame);
+        let mut unstored = self.unstored.lock();
+        if matches!(kind, Kind::Run(_)) && unstored.room_for_runs > 0 {
+            // These wait for the next update of the file.
+            unstored.room_for_runs -= 1;
+            unstored.runs.push(frame.clone());
+        } else {
+            unstored.needs_rewrite = true;
+            self.store_soon();
+        }
+        self.latest.lock().push(frame, kind);
+    }
+
+    pub(super) fn store_soon(&self) {
         self.changed.notify_one();
+    }
+
+    /// The latest events, oldest first.
+    pub(super) fn messages(&self) -> Vec<EventMessage> {
+        self.latest().iter().filter_map(|event| event_of(event)).collect()
     }
 
     /// The latest encoded events, oldest first.
@@ -79,7 +119,7 @@ impl History {
     /// and has left the cluster cleanly each time.
     pub(crate) fn shows_orderly_end_since(&self, wall_ns: u64) -> bool {
         let mut has_left = false;
-        for message in self.latest().iter().filter_map(|event| event_of(event)) {
+        for message in self.messages() {
             match message.event {
                 _ if message.at < wall_ns => {}
                 Event::Shutdown(end) if end.text == ShutdownEvent::LEFT => has_left = true,
@@ -94,13 +134,13 @@ impl History {
     pub(crate) async fn run(&self) {
         let mut errors = RateLimitedLog::default();
         loop {
-            let written = if timeout(TOUCH_INTERVAL, self.changed.notified()).await.is_ok() {
+            if timeout(TOUCH_INTERVAL, self.changed.notified()).await.is_ok() {
                 sleep(BATCH_DELAY).await;
-                self.store().await
-            } else {
-                self.touch().await
-            };
+            }
+            let needs_rewrite = self.unstored.lock().needs_rewrite;
+            let written = if needs_rewrite { self.store().await } else { self.append().await };
             if let Err(error) = written {
+                self.unstored.lock().needs_rewrite = true;
                 errors.warn(clock::now(), || format!("cannot store the latest events: {error}"));
             }
         }
@@ -114,6 +154,7 @@ impl History {
 
     async fn store(&self) -> io::Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
+        *self.unstored.lock() = Unstored { room_for_runs: APPENDED_MAX, ..Unstored::default() };
         let events = self.latest();
         let writing = self.writing.clone();
         let write = move || {
@@ -124,18 +165,21 @@ impl History {
         spawn_blocking(write).await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
 
-    async fn touch(&self) -> io::Result<()> {
+    /// Appends the waiting events of jobs, or else only updates the modification time.
+    async fn append(&self) -> io::Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
-        let touch = move || File::options().write(true).open(path)?.set_modified(SystemTime::now());
-        spawn_blocking(touch).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+        let runs = std::mem::take(&mut self.unstored.lock().runs);
+        let append = move || {
+            let mut file = File::options().append(true).open(path)?;
+            if runs.is_empty() {
+                return file.set_modified(SystemTime::now());
+            }
+            let lines: String = runs.iter().map(|event| checked_line::encode(event)).collect();
+            file.write_all(lines.as_bytes())?;
+            file.sync_data()
+        };
+        spawn_blocking(append).await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
-}
-
-/// Events about services are marked, because they may fill only half of a full history.
-fn push(latest: &mut RecentEvents, encoded: Bytes) {
-    let event = event_of(&encoded).map(|message| message.event);
-    let is_of_service = matches!(event, Some(Event::Service(_) | Event::Interruption(_)));
-    latest.push(encoded, is_of_service);
 }
 
 /// The encoded events of earlier daemons, oldest first.
@@ -196,6 +240,27 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
+    async fn the_runs_of_jobs_are_appended_and_read_back() {
+        use cman_ipc::event::{JobChange, JobEvent};
+        use std::os::unix::fs::MetadataExt;
+        let dir = tempfile::tempdir().unwrap();
+        let inode = || fs::metadata(dir.path().join(FILE)).unwrap().ino();
+        let history = History::new(Some(dir.path()));
+        history.store().await.unwrap();
+        let first_inode = inode();
+
+        let node = cman_types::NodeId::MIN;
+        let run = JobEvent { name: "backup".into(), node, token: 7, change: JobChange::Started };
+        let message = EventMessage { at: 1, monotonic_ns: 2, event: Event::Job(run) };
+        history.add(&message);
+        assert!(!history.unstored.lock().needs_rewrite);
+        history.append().await.unwrap();
+
+        assert_eq!(inode(), first_inode);
+        assert_eq!(History::new(Some(dir.path())).messages()[0], message);
+    }
+
+    #[tokio::test(flavor = "current_thread")]
     async fn damage_costs_only_the_damaged_lines() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::new(Some(dir.path()));
@@ -204,7 +269,7 @@ mod tests {
 
         let events = ["one", "two", "three"].map(event);
         for event in &events {
-            history.add(event.clone());
+            history.add(&event_of(event).unwrap());
         }
         history.store().await.unwrap();
         assert_eq!(stored(), events);
@@ -238,9 +303,9 @@ mod tests {
         });
         let message = EventMessage { at: 1, monotonic_ns: 2, event };
         let before = SystemTime::now() - Duration::from_secs(5);
-        history.add(encode(&Message::Event(message)).unwrap().into());
+        history.add(&message);
         history.store().await.unwrap();
-        history.touch().await.unwrap();
+        history.append().await.unwrap();
 
         let history = History::new(Some(dir.path()));
         let events = history.latest();
@@ -275,7 +340,7 @@ mod tests {
         fs::write(dir.path().join(FILE), &later).unwrap();
 
         let history = History::new(Some(dir.path()));
-        history.add(event("own"));
+        history.add(&event_of(&event("own")).unwrap());
         history.store().await.unwrap();
 
         assert_eq!(History::new(Some(dir.path())).latest(), [event("own")]);

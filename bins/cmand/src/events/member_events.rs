@@ -29,8 +29,9 @@ use tokio::{
 
 /// How long the other members have to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// The shortest time between two requests, so that no client can keep the other members busy.
-const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+/// After a request, the next one waits for as long as that has taken, but no longer than this. So no
+/// client can keep the other members busy.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The limit for all answers together. Each member keeps its recent inputs in a buffer for
 /// diagnosis, the flight recorder. The answers end up there too, and must not displace more than
 /// half of it.
@@ -92,14 +93,25 @@ impl<'a> Field<'a> for DaemonMessage<'a> {
 #[derive(Debug)]
 pub(crate) struct MemberEvents {
     session: Lock<NodeSession>,
-    /// When the last request was sent. The lock is held until its answers have been collected, so
-    /// only one request is open at a time.
-    last_request: tokio::sync::Mutex<Option<Instant>>,
+    /// The lock is held until the answers have been collected, so only one request is open at a
+    /// time.
+    last_round: tokio::sync::Mutex<Option<Round>>,
     answers: Lock<Answers>,
     /// Notified when a member has answered.
     answered: Notify,
     /// Permits to answer requests of others.
     answer_permits: Arc<Semaphore>,
+}
+
+/// The encoded events of each member; `None` for one that has not answered in time.
+type Histories = Vec<(NodeId, Option<Vec<Bytes>>)>;
+
+/// A request that is over.
+#[derive(Debug)]
+struct Round {
+    began_at: Instant,
+    next_at: Instant,
+    histories: Histories,
 }
 
 /// The answers to the last request.
@@ -129,25 +141,35 @@ impl MemberEvents {
     pub(crate) fn new(sessions: &Arc<SessionTable>) -> Self {
         Self {
             session: NodeSession::of_daemon(sessions).into(),
-            last_request: Default::default(),
+            last_round: Default::default(),
             answers: Default::default(),
             answered: Notify::new(),
             answer_permits: Arc::new(Semaphore::new(ANSWERS_MAX)),
         }
     }
 
-    /// The encoded events that these members remember. `None` for those that do not answer in time.
-    pub(crate) async fn request(&self, members: Vec<NodeId>) -> Vec<(NodeId, Option<Vec<Bytes>>)> {
+    /// The events that these members remember. Clients that wait together share one request.
+    pub(crate) async fn request(&self, members: Vec<NodeId>) -> Histories {
         if members.is_empty() {
             return Vec::new();
         }
 
-        let mut last_request = self.last_request.lock().await;
-        if let Some(last) = *last_request {
-            sleep_until(last + REQUEST_INTERVAL).await;
+        let asked_at = Instant::now();
+        let mut last_round = self.last_round.lock().await;
+        match &*last_round {
+            Some(last) if last.began_at >= asked_at => return last.histories.clone(),
+            Some(last) if last.next_at > Instant::now() => sleep_until(last.next_at).await,
+            _ => {}
         }
-        *last_request = Some(Instant::now());
 
+        let began_at = Instant::now();
+        let histories = self.collect(members).await;
+        let next_at = Instant::now() + began_at.elapsed().min(PAUSE_MAX);
+        *last_round = Some(Round { began_at, next_at, histories: histories.clone() });
+        histories
+    }
+
+    async fn collect(&self, members: Vec<NodeId>) -> Histories {
         // The time serves as a number that differs from those of earlier requests.
         let number = clock::now().as_nanos();
         let bytes_max = TOTAL_BYTES_MAX / members.len();

@@ -25,6 +25,8 @@ pub(crate) struct MembershipLog {
     nodes: BTreeMap<NodeId, Membership>,
     last_view: Option<EventMessage>,
     last_quorum: Option<EventMessage>,
+    /// When this node last met other nodes while it had no quorum, and so was the one that joined.
+    member_since: Option<u64>,
     /// The events of the links that are down, by link number. A key with a node means that only the
     /// path to that node is down.
     links_down: BTreeMap<(u8, Option<NodeId>), EventMessage>,
@@ -54,6 +56,11 @@ impl Membership {
     pub(crate) fn left_reason(&self) -> Option<&'static str> {
         self.left.map(|(_, reason)| convert::reason_name(reason))
     }
+}
+
+const fn is_noticed_at_once(reason: MembershipReason) -> bool {
+    use MembershipReason::{Ended, Killed, Left, Removed};
+    matches!(reason, Ended | Killed | Left | Removed)
 }
 
 /// A daemon may withdraw its node from the cluster, for example because its disk is broken (LK-16).
@@ -91,6 +98,7 @@ impl MembershipLog {
             nodes: BTreeMap::new(),
             last_view: None,
             last_quorum: None,
+            member_since: None,
             links_down: BTreeMap::new(),
             rejections: BTreeMap::new(),
         }
@@ -111,6 +119,11 @@ impl MembershipLog {
             node::Event::View(view) => {
                 let message = stamped(Event::View(convert::view_event(view)));
                 self.last_view = Some(message.clone());
+                let has_met_others =
+                    view.view.nodes().any(|node| !view.transitional.contains(&node));
+                if self.member_since.is_none() || (has_met_others && !self.is_quorate()) {
+                    self.member_since = Some(wall_ns);
+                }
                 let nodes = self.record_changes(at, view);
                 self.record_members(view);
                 [message].into_iter().chain(nodes.into_iter().map(stamped)).collect()
@@ -183,11 +196,17 @@ impl MembershipLog {
     /// events that have been handled. If events were derived from it before that, clients would
     /// receive an effect before its cause.
     pub(crate) fn has_published(&self, status: &node::Status) -> bool {
-        let quorate = match self.last_quorum.as_ref().map(|message| &message.event) {
-            Some(Event::Quorum(event)) => event.quorate,
-            _ => false,
-        };
-        self.matches_last_view(status) && quorate == status.quorate
+        self.matches_last_view(status) && self.is_quorate() == status.quorate
+    }
+
+    fn is_quorate(&self) -> bool {
+        let last = self.last_quorum.as_ref().map(|message| &message.event);
+        matches!(last, Some(Event::Quorum(event)) if event.quorate)
+    }
+
+    /// When this node last joined the cluster, in nanoseconds since 1970.
+    pub(crate) const fn member_since(&self) -> Option<u64> {
+        self.member_since
     }
 
     /// Whether this status belongs to the view that was published last.
@@ -233,8 +252,14 @@ impl MembershipLog {
                 (NodeChange::Returned, MembershipReason::Parted) => REUNITED.to_owned(),
                 _ => member.evidence.clone(),
             };
-            let away =
-                last_departure.map(|(left, _)| format!("it was away for {}", Span(at.since(left))));
+            // A node that fell silent was removed only some time later, by more than half a minute
+            // if this node had no quorum. So the length of its absence is not known.
+            let away = match last_departure {
+                Some((left, reason)) if is_noticed_at_once(reason) => {
+                    Some(format!("it was away for {}", Span(at.since(left))))
+                }
+                _ => None,
+            };
             let clauses = [text].into_iter().chain(away).filter(|clause| !clause.is_empty());
             events.push(Event::Node(NodeEvent {
                 node: member.node,

@@ -3,6 +3,7 @@
 
 mod convert;
 pub(crate) mod history;
+mod job_runs;
 pub(crate) mod member_events;
 pub(crate) mod membership_log;
 pub(crate) mod notifications;
@@ -21,7 +22,7 @@ use cman_io::{
     clock,
     lock::{Guard, Lock},
 };
-use cman_ipc::{Event, EventMessage, Message, encode};
+use cman_ipc::{Event, EventMessage, Message};
 use cman_types::NodeId;
 use history::History;
 use membership_log::MembershipLog;
@@ -37,12 +38,14 @@ pub(crate) struct Events {
     pub(crate) rings: RingWatchers,
     pub(crate) history: History,
     membership_log: Lock<MembershipLog>,
+    job_runs: Lock<job_runs::JobRuns>,
 }
 
 impl Events {
     pub(crate) fn new(own_node: NodeId, history: History) -> Self {
         let subscribers = Subscribers::default();
         Self {
+            job_runs: job_runs::JobRuns::restore(own_node, &history).into(),
             shutdown: ShutdownVote::new(subscribers.clone()),
             rings: RingWatchers::new(own_node, subscribers.clone()),
             subscribers,
@@ -57,12 +60,10 @@ impl Events {
             if matches!(event.event, Event::Shutdown(_)) { Topic::End } else { Topic::Cluster };
         // Programs may bind ports often. Those events are not stored, so that they do not displace
         // more important ones from the history.
-        let is_kept = !matches!(event.event, Event::Port(_));
-        let message = Message::Event(event);
-        if is_kept && let Ok(frame) = encode(&message) {
-            self.history.add(frame.into());
+        if !matches!(event.event, Event::Port(_)) {
+            self.history.add(&event);
         }
-        self.subscribers.publish(topic, &message);
+        self.subscribers.publish(topic, &Message::Event(event));
     }
 
     /// Publishes an event that happens now.

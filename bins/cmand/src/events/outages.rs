@@ -6,6 +6,7 @@
 //! services, to within a minute. If all nodes lose power, that time is later taken as the beginning
 //! of the outage (OU-05).
 
+use crate::ticks::tick;
 use crate::{
     blocking::in_thread, events::history::History, log::rate_limit::RateLimitedLog,
     state_dir::file_format::FileFormat,
@@ -25,7 +26,7 @@ use std::{
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const FILE: &str = "outages";
 const FORMAT: FileFormat = FileFormat { head: "cman-outages-", version: 1 };
@@ -100,7 +101,7 @@ impl Outages {
     pub(crate) async fn run(&self) {
         let mut errors = RateLimitedLog::default();
         loop {
-            sleep(WRITE_INTERVAL).await;
+            tick(WRITE_INTERVAL).await;
             if let Err(error) = self.store(TIME_LAG_MAX).await {
                 errors.warn(clock::now(), || format!("cannot store the outages: {error}"));
             }

@@ -2,42 +2,77 @@
 //! Commands such as `cman_tool history` show them.
 
 use bytes::Bytes;
-use std::collections::VecDeque;
+use cman_ipc::{Event, event::JobChange};
+use std::collections::{BTreeMap, VecDeque};
 
 const EVENTS_MAX: usize = 1000;
+/// The starts and ends of jobs have this much room of their own, so that they displace nothing else.
+const RUN_EVENTS_MAX: usize = 400;
 /// The limit for all events together. The daemon's memory is locked in RAM, and an event that lists
 /// a thousand members is long.
 const BYTES_MAX: usize = 1 << 20;
 
+/// With which other events an event competes for room.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Cluster,
+    /// A service or a job has changed or failed. One that keeps failing must not displace the events
+    /// about fencing, so these get at most half of a full history.
+    Work,
+    /// The job with this name has started or ended.
+    Run(String),
+}
+
+impl Kind {
+    pub(crate) fn of(event: &Event) -> Self {
+        match event {
+            Event::Job(job) if job.change != JobChange::Lost => Self::Run(job.name.clone()),
+            Event::Job(_) | Event::Service(_) | Event::Interruption(_) => Self::Work,
+            _ => Self::Cluster,
+        }
+    }
+}
+
 /// Encoded events, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RecentEvents {
-    /// Each event, and whether it is about a service.
-    frames: VecDeque<(Bytes, bool)>,
+    frames: VecDeque<(Bytes, Kind)>,
     bytes: usize,
 }
 
 impl RecentEvents {
-    /// Adds an event. The oldest ones are removed if there are too many. A service that keeps
-    /// crashing must not displace the events about fencing, so events about services get at most
-    /// half of a full history.
-    pub(crate) fn push(&mut self, frame: Bytes, is_of_service: bool) {
+    /// Adds an event. Older ones are removed if there are too many.
+    pub(crate) fn push(&mut self, frame: Bytes, kind: Kind) {
         self.bytes += frame.len();
-        self.frames.push_back((frame, is_of_service));
-        while self.frames.len() > EVENTS_MAX || self.bytes > BYTES_MAX {
-            let Some((removed, _)) = self.frames.remove(self.index_to_remove()) else { return };
+        self.frames.push_back((frame, kind));
+        while let Some((removed, _)) =
+            self.index_to_remove().and_then(|index| self.frames.remove(index))
+        {
             self.bytes -= removed.len();
         }
     }
 
-    /// The oldest event about a service if services have more than their half, or else the oldest
-    /// event of all.
-    fn index_to_remove(&self) -> usize {
-        let service_events = self.frames.iter().filter(|(_, is_of_service)| *is_of_service);
-        if service_events.count() <= EVENTS_MAX / 2 {
-            return 0;
+    fn index_to_remove(&self) -> Option<usize> {
+        let kinds = || self.frames.iter().map(|(_, kind)| kind);
+        let mut runs = BTreeMap::<&str, usize>::new();
+        for kind in kinds() {
+            if let Kind::Run(name) = kind {
+                *runs.entry(name).or_default() += 1;
+            }
         }
-        self.frames.iter().position(|(_, is_of_service)| *is_of_service).unwrap_or(0)
+        let run_count: usize = runs.values().sum();
+
+        if run_count > RUN_EVENTS_MAX {
+            // A job that runs every minute must not displace one that runs every night.
+            let most = runs.values().max()?;
+            kinds().position(|kind| matches!(kind, Kind::Run(name) if runs[name.as_str()] == *most))
+        } else if self.frames.len() - run_count <= EVENTS_MAX && self.bytes <= BYTES_MAX {
+            None
+        } else if kinds().filter(|kind| **kind == Kind::Work).count() > EVENTS_MAX / 2 {
+            kinds().position(|kind| *kind == Kind::Work)
+        } else {
+            Some(kinds().position(|kind| !matches!(kind, Kind::Run(_))).unwrap_or(0))
+        }
     }
 
     /// All stored events, oldest first.
@@ -50,8 +85,8 @@ impl RecentEvents {
 mod tests {
     use super::*;
 
-    const OF_SERVICE: bool = true;
-    const OF_CLUSTER: bool = false;
+    const OF_SERVICE: Kind = Kind::Work;
+    const OF_CLUSTER: Kind = Kind::Cluster;
 
     /// The number of events, and their total size.
     fn kept(events: &RecentEvents) -> (usize, usize) {
@@ -94,5 +129,20 @@ mod tests {
 
         events.push(Bytes::from(vec![7; BYTES_MAX]), OF_CLUSTER);
         assert_eq!(kept(&events), (1, BYTES_MAX));
+    }
+
+    #[test]
+    fn a_frequent_job_displaces_neither_a_failover_nor_a_rare_job() {
+        let mut events = RecentEvents::default();
+        events.push(Bytes::from_static(b"failover"), OF_SERVICE);
+        events.push(Bytes::from_static(b"nightly"), Kind::Run("backup".into()));
+
+        for _ in 0..2 * EVENTS_MAX {
+            events.push(Bytes::from_static(b"often"), Kind::Run("poll".into()));
+        }
+
+        let kept = events.frames();
+        assert_eq!(kept[..2], [&b"failover"[..], b"nightly"]);
+        assert_eq!(kept.len(), 1 + RUN_EVENTS_MAX);
     }
 }

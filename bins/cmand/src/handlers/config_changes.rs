@@ -36,6 +36,7 @@ use crate::{
     context::{Context, StartupInfo},
     engine::{engine_unavailable, peers},
     events::subscribers::Topic,
+    ticks::tick,
 };
 use cman_config::Config;
 use cman_ipc::{
@@ -49,7 +50,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::time::timeout;
 use written_files::{lower_longest_token, write_files};
 
 /// How long a configuration that could not be written to disk waits for the next attempt.
@@ -70,11 +70,13 @@ pub(crate) async fn run(context: Arc<Context>) {
     context.key_map.set_key_file(context.keys.path().as_deref());
 
     loop {
-        let task = match timeout(CHECK_INTERVAL, context.configuration.next_task()).await {
-            Ok(Some(task)) => task,
-            Ok(None) => return,
+        let task = tokio::select! {
+            task = context.configuration.next_task() => match task {
+                Some(task) => task,
+                None => return,
+            },
             // No task has arrived, so there is time for the periodic checks.
-            Err(_) => {
+            () = tick(CHECK_INTERVAL) => {
                 key_rotation::retire_earlier_keys(&context, &mut all_present_since).await;
                 lower_longest_token(&context, &mut longest_token).await;
                 overruled::check_deleted(&context).await;

@@ -4,10 +4,10 @@
 //! announces it to all other nodes (AN-01).
 
 use crate::context::Context;
+use crate::ticks::tick;
 use cman_diagnosis::announcement::DeviceState;
 use cman_ipc::corosync::device_flag;
 use std::{sync::Arc, time::Duration};
-use tokio::time::sleep;
 
 /// How often the state is refreshed. No event shows that the device's program has stopped polling.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(crate) async fn refresh(context: &Context) {
 /// Runs until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         if context.key_map.has_device(context.startup.own_node.id) {
             refresh(&context).await;
         }

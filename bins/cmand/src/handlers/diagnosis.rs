@@ -65,6 +65,7 @@ fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
     let local =
         hidden_problems(context, snapshot).into_iter().chain(health.alarms(at, &first_link));
     let mut problems: Vec<_> = local.map(|problem| problem.on(snapshot.status.me.node)).collect();
+    problems.extend(context.events.job_alarms(config));
     if !config.encryption {
         problems.push(Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF));
     }
@@ -106,6 +107,11 @@ fn hidden_problems(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
 pub(crate) fn to_announce(context: &Context, snapshot: &Snapshot) -> Vec<AnnouncedProblem> {
     // A missing vote of the witness comes first, because an announcement has room for only a few
     // problems.
-    let vote = alarms::witness::missing_vote(&snapshot.status, &context.configuration.config());
-    vote.into_iter().chain(hidden_problems(context, snapshot)).map(AnnouncedProblem::from).collect()
+    let config = context.configuration.config();
+    let vote = alarms::witness::missing_vote(&snapshot.status, &config);
+    // After a power cut of all nodes, only this one knows which of its runs were lost.
+    let mut lost_runs = context.events.job_alarms(&config);
+    lost_runs.retain(|alarm| alarm.node == Some(snapshot.status.me.node));
+    let problems = vote.into_iter().chain(hidden_problems(context, snapshot)).chain(lost_runs);
+    problems.map(AnnouncedProblem::from).collect()
 }

@@ -20,6 +20,7 @@ pub(crate) mod voting;
 pub(crate) mod witness;
 
 use crate::{
+    blocking::in_thread,
     clients::queue::{
         chunks,
         error_replies::{error_reply, unsupported_request},
@@ -27,45 +28,66 @@ use crate::{
     context::Context,
     engine::{EngineCommand, EngineError, Snapshot},
 };
+use bytes::Bytes;
 use cman_ipc::{
     ErrorCode, Reply, Request,
     reply::{CHUNK_MAX, FileChunk, LogsChunk},
 };
-use cman_node::{Command, Timing};
+use cman_node::{Command, NodeStatus, PathStatus, Timing};
 use cman_types::{NodeId, text::one_line};
-use diagnosis::observe;
 use std::time::{Duration, Instant};
 
-/// How often to check whether the other nodes have answered the probes of the paths to them.
-const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The longest wait for those answers. It is fixed, because a client is waiting for its reply.
+/// The first pause between two looks at the probes of the paths. Each further one is twice as long.
+const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(1);
+/// The longest wait for the answers to probes. It is fixed, because a client is waiting.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Returns a snapshot that has the latency of the network path to each member. If the cluster uses
 /// several networks, there are several paths to each member, and they are probed all the time. With
-/// one network they are probed now.
-async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
-    let before = context.engine.status().await?;
-    if before.status.nodes.iter().any(|node| node.paths.len() > 1) {
-        return Ok(before);
-    }
-
+/// one network they are probed now. A new path has `round_trips` times the longest tolerable round
+/// trip to answer.
+async fn measured_paths(context: &Context, round_trips: u32) -> Result<Snapshot, EngineError> {
     // The node accepts this command in every state.
     let _cannot_fail = context.engine.run_command(Command::MeasurePaths).await?;
 
-    // Wait for three times the longest round trip that the token timeout (after which a silent
-    // member counts as dead) tolerates, so that a member which is too far away is still measured
-    // and can be reported.
     let round_trip_max = Timing::new(context.configuration.config().token).round_trip_max();
-    let end = Instant::now() + (round_trip_max * 3).clamp(PROBE_POLL_INTERVAL * 3, PROBE_WAIT_MAX);
+    let wait_max = (round_trip_max * round_trips).min(PROBE_WAIT_MAX);
+    let end = Instant::now() + wait_max;
+    let mut pause = FIRST_PROBE_PAUSE;
     loop {
-        tokio::time::sleep(PROBE_POLL_INTERVAL).await;
         let snapshot = context.engine.status().await?;
-        let mut paths = snapshot.status.nodes.iter().flat_map(|node| &node.paths);
-        if paths.all(|path| path.latency.is_some()) || Instant::now() >= end {
+        let Snapshot { at, status, .. } = &snapshot;
+        let is_awaited = |node: &NodeStatus| {
+            let should_answer = node.member.is_some()
+                && node.id != status.me.node
+                && !status.patience.late.contains(node.id);
+            let is_new =
+                |path: &PathStatus| path.latency.is_none() && at.since(path.since) < wait_max;
+            should_answer && (node.paths.is_empty() || node.paths.iter().any(is_new))
+        };
+        if !status.working || !status.nodes.iter().any(is_awaited) || Instant::now() >= end {
             return Ok(snapshot);
         }
+        tokio::time::sleep(pause.min(end - Instant::now())).await;
+        pause *= 2;
     }
+}
+
+/// The encoded events and the replies with which [`Request::ClusterState`] is answered.
+pub(crate) async fn cluster_state(
+    context: &Context,
+    measures_paths: bool,
+) -> Result<(Vec<Bytes>, Vec<Reply>), EngineError> {
+    let key_file = context.keys.path();
+    let key_stored_at = in_thread(|| std::fs::metadata(key_file?).ok()?.modified().ok()).await;
+    let snapshot = if measures_paths {
+        measured_paths(context, 1).await?
+    } else {
+        context.engine.status().await?
+    };
+    // Nothing is awaited from here on, so no other task of this thread can change anything.
+    let state = status::cluster_state(context, &snapshot, key_stored_at).encode();
+    Ok((context.events.history.latest(), file_chunks([state.as_slice()], Reply::ClusterState)))
 }
 
 /// Returns all replies to a request, in order. `Subscribe` does not come here, because the
@@ -102,29 +124,12 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         }
         Request::Kill { node } => kill(context, node, String::new()).await?,
         Request::Leave { remove, force } => leave(context, remove, force).await?,
-        Request::DaemonMetrics => {
-            Reply::DaemonMetrics(status::daemon_metrics(context, &engine.status().await?).await)
-        }
         Request::Nodes => Reply::Nodes(status::nodes(context, &engine.status().await?)),
         Request::NetworkPaths => {
-            Reply::NetworkPaths(status::network_paths(&measured_paths(context).await?))
+            // Even a member that is too far away has to be measured, so that it can be reported.
+            Reply::NetworkPaths(status::network_paths(&measured_paths(context, 3).await?))
         }
-        Request::Releases => Reply::Releases(context.announcements.releases()),
         Request::RemoveSilent => voting::remove_silent(context).await?,
-        Request::Services => {
-            Reply::Services(observe(context, &engine.status().await?, |seen| seen.services().0))
-        }
-        Request::Diagnosis => Reply::Diagnosis(Box::new(observe(
-            context,
-            &engine.status().await?,
-            cman_diagnosis::diagnosis,
-        ))),
-        Request::Assessment => Reply::Assessment(Box::new(observe(
-            context,
-            &engine.status().await?,
-            cman_diagnosis::assess,
-        ))),
-        Request::Outages => Reply::Outages(context.outages.all()),
         Request::OutageReported { service, number } => {
             context.outages.mark_reported(&service, number);
             // Wake the task that watches the services. It tells the other nodes at once, so that

@@ -4,7 +4,6 @@
 //! one link.
 
 use crate::{
-    blocking::in_thread,
     context::Context,
     engine::Snapshot,
     handlers::{diagnosis::observe, fencing},
@@ -13,7 +12,7 @@ use crate::{
 use cman_diagnosis::replies;
 use cman_io::clock;
 use cman_ipc::{
-    NetworkPath, NetworkPathsReply,
+    ClusterState, NetworkPath, NetworkPathsReply, NodeStatus,
     nodes::NodesReply,
     reply::{DaemonMetrics, VersionReply},
     status::{DaemonStatus, EARLIER_KEY_NOTE, FENCES_ON_REQUEST, Flag, LinkStatus, StatusReply},
@@ -22,8 +21,28 @@ use cman_node as node;
 use cman_types::Instant;
 use std::{
     fs,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
+
+/// Everything that this daemon knows, except for its events.
+pub(crate) fn cluster_state(
+    context: &Context,
+    snapshot: &Snapshot,
+    key_stored_at: Option<SystemTime>,
+) -> ClusterState {
+    let status = status(context, snapshot);
+    let state = observe(context, snapshot, |seen| cman_diagnosis::cluster_state(seen, status));
+    ClusterState {
+        nodes: with_memberships(context, state.nodes),
+        outages: context.outages.all(),
+        paths: network_paths(snapshot).paths,
+        releases: context.announcements.releases(),
+        fencing: snapshot.status.fencing.nodes.clone(),
+        open_fencings: fencing::open_fencings(&snapshot.status, &context.configuration.config()),
+        counters: daemon_metrics(snapshot, key_stored_at),
+        ..state
+    }
+}
 
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     let Snapshot { status, ports, .. } = snapshot;
@@ -72,7 +91,10 @@ fn own_votes(context: &Context, status: &node::Status) -> u32 {
 }
 
 pub(crate) fn nodes(context: &Context, snapshot: &Snapshot) -> NodesReply {
-    let mut nodes = observe(context, snapshot, replies::nodes);
+    NodesReply { nodes: with_memberships(context, observe(context, snapshot, replies::nodes)) }
+}
+
+fn with_memberships(context: &Context, mut nodes: Vec<NodeStatus>) -> Vec<NodeStatus> {
     for node in &mut nodes {
         // Add what this daemon remembers about the current or last membership of the node.
         if let Some(past) = context.events.membership_log().membership(node.id) {
@@ -80,11 +102,15 @@ pub(crate) fn nodes(context: &Context, snapshot: &Snapshot) -> NodesReply {
             node.joined_epoch = past.joined_epoch.0;
             node.left_reason = past.left_reason().map(str::to_owned);
         }
+        // This daemon has met the members that were there before it only when it joined them.
+        node.joined_at = node
+            .joined_at
+            .map(|met_at| context.announcements.member_since(node.id).unwrap_or(met_at));
         if let Some(&first) = node.addresses.first() {
             node.addresses.extend(context.health.further_links.addresses_of(first));
         }
     }
-    NodesReply { nodes }
+    nodes
 }
 
 /// The paths to all members, by link and node.
@@ -114,10 +140,8 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
 
 /// The message counters of the present view (list of members), which are 0 without a view, and the
 /// time at which the cluster's key file was written.
-pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> DaemonMetrics {
-    let key_file = context.keys.path();
-    let stored_at = in_thread(|| fs::metadata(key_file?).ok()?.modified().ok()).await;
-    let stored_at = stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+fn daemon_metrics(snapshot: &Snapshot, key_stored_at: Option<SystemTime>) -> DaemonMetrics {
+    let stored_at = key_stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
 
     // The protocol calls the content of one datagram a *unit*.
     let stats = snapshot.stream.unwrap_or_default();

@@ -9,8 +9,7 @@ use crate::{
     locks::{ListedLock, LockName, MoveTarget},
 };
 use cman_ipc::{
-    Reply, Request, diagnosis::Diagnosis, forecast::Assessment, outages::ServiceOutage,
-    services::ServiceStatus,
+    Reply, Request, diagnosis::Diagnosis, outages::ServiceOutage, services::ServiceStatus,
 };
 use cman_types::lock::SERVICE_PREFIX;
 
@@ -37,35 +36,12 @@ impl Connection {
 
     /// For each configured service, where it runs, or why it does not run.
     pub fn services(&mut self) -> Result<Vec<ServiceStatus>, Error> {
-        match self.request(Request::Services)? {
-            Reply::Services(services) => Ok(services),
-            _ => Err(Error::Unexpected),
-        }
+        Ok(self.cluster_state(false)?.services)
     }
 
     /// The problems of the cluster, and what its services depend on.
     pub fn diagnosis(&mut self) -> Result<Diagnosis, Error> {
-        match self.request(Request::Diagnosis)? {
-            Reply::Diagnosis(diagnosis) => Ok(*diagnosis),
-            _ => Err(Error::Unexpected),
-        }
-    }
-
-    /// The diagnosis and the services at one instant, and which of their problems will end by
-    /// themselves.
-    pub fn assessment(&mut self) -> Result<Assessment, Error> {
-        match self.request(Request::Assessment)? {
-            Reply::Assessment(assessment) => Ok(*assessment),
-            _ => Err(Error::Unexpected),
-        }
-    }
-
-    /// The recorded outages, by service, and then oldest first.
-    pub fn outages(&mut self) -> Result<Vec<ServiceOutage>, Error> {
-        match self.request(Request::Outages)? {
-            Reply::Outages(outages) => Ok(outages),
-            _ => Err(Error::Unexpected),
-        }
+        Ok(self.cluster_state(false)?.diagnosis)
     }
 
     /// Records that an alert has reported an outage, so that no node repeats it. Admin socket only.

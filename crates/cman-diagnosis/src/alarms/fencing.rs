@@ -139,7 +139,7 @@ pub fn unproven_watchdog(why: &str, node: &NodeConfig, fencing: &Fencing) -> Opt
 /// it is cut off, except in a `two_node` cluster.
 fn open_fencing_alarms(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, status, .. } = *seen;
-    let pending = seen.pending_fencings();
+    let pending = seen.pending_fencings(&seen.silent_members(&seen.long_waits()));
     let mut alarms = status
         .nodes
         .iter()

@@ -71,7 +71,7 @@ pub(super) struct Follower {
     run: Option<Run>,
     /// When the run was found to be over, while its node has not given a reason yet.
     unexplained_since: Option<Instant>,
-    /// When the holder was found silent, while the members have not removed it yet.
+    /// When the members began to remove the silent holder, while they have not finished.
     silent_since: Option<Instant>,
     /// The number of the outage whose beginning this node saw, and that moment on the monotonic
     /// clock. The length is measured with this clock, because the wall clock may be set meanwhile.
@@ -109,7 +109,11 @@ impl Follower {
         // If the lock has a holder but the status names no node, the holder has fallen silent. It
         // may yet return, and then nothing has happened.
         if service.node.is_none() && holder.is_some() {
-            self.silent_since.get_or_insert(moment.seen.at);
+            if holder.is_some_and(|holder| {
+                moment.seen.status.patience.unresponsive.contains(holder.node)
+            }) {
+                self.silent_since.get_or_insert(moment.seen.at);
+            }
             return None;
         }
 

@@ -253,12 +253,8 @@ impl OutageLog {
                 .iter()
                 .find(|service| service.name == name)
                 .and_then(|service| service.node),
-            name,
-            resources: Vec::new(),
-            state: ServiceState::Stopped,
             reason: "it was removed".to_owned(),
-            standby: Vec::new(),
-            obstacles: Vec::new(),
+            ..ServiceStatus::new(&name, ServiceState::Stopped)
         };
         removed.into_iter().map(stopped).collect()
     }

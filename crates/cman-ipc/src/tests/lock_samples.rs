@@ -4,13 +4,11 @@
 use super::samples::id;
 use crate::{
     Event, EventMessage, Message, Reply, Request,
-    diagnosis::Diagnosis,
-    event::NearMissEvent,
+    event::{JobChange, JobEvent, NearMissEvent},
     fencing::{FenceForecast, FenceWait},
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
-    outages::{OutageKind, ServiceOutage, Sight},
-    problems::{Problem, ProblemCode},
-    services::{InterruptionEvent, ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
+    reply::FileChunk,
+    services::{InterruptionEvent, ServiceEvent, ServiceState},
 };
 use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget, Payload};
 
@@ -35,6 +33,7 @@ pub(super) fn all() -> Vec<Message> {
     }];
 
     let keeper = |request| Message::Request(Request::Keeper(request));
+    let job = JobEvent { name: "backup".into(), node, token: 9, change: JobChange::Ended(3) };
     vec![
         keeper(KeeperRequest::Acquire { id: 1, terms: terms.clone() }),
         keeper(KeeperRequest::AcquireWithPayload { id: 1, terms, payload: payload.clone() }),
@@ -47,54 +46,19 @@ pub(super) fn all() -> Vec<Message> {
         Message::Keeper(KeeperEvent::Changed { id: 4, change }),
         Message::Request(Request::LockList { prefix: "service/".into() }),
         Message::Request(Request::LockMove { name, target: MoveTarget::Node(id(300)) }),
-        Message::Request(Request::Services),
-        Message::Request(Request::Diagnosis),
-        Message::Reply(Reply::Diagnosis(Box::new(diagnosis()))),
         Message::Reply(Reply::LockList(LockListChunk { requests, last: true })),
-        Message::Reply(Reply::Services(vec![service()])),
         Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
         Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: interruption() }),
         Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: near_miss() }),
-        Message::Request(Request::Assessment),
-        Message::Reply(Reply::Assessment(Box::default())),
+        Message::Request(Request::ClusterState { measures_paths: true }),
+        Message::Reply(Reply::ClusterState(FileChunk { bytes: vec![1, 2], last: true })),
+        Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: Event::Job(job) }),
         Message::Request(Request::FenceForecasts {
             forecasts: vec![FenceForecast { node, wait: FenceWait::Watchdog, ends_in_ms: Some(7) }],
         }),
-        Message::Request(Request::Outages),
         Message::Request(Request::OutageReported { service: "web".into(), number: 3 }),
         Message::Request(Request::ClearOverlap { name: "web".into() }),
-        Message::Reply(Reply::Outages(vec![ServiceOutage {
-            service: "web".into(),
-            number: 3,
-            kind: OutageKind::Failure,
-            since: 4,
-            until: Some(5),
-            node: Some(node),
-            node_name: "n1".into(),
-            next_node: None,
-            cause: "crash".into(),
-            sight: Sight::Direct,
-            is_reported: true,
-        }])),
     ]
-}
-
-fn diagnosis() -> Diagnosis {
-    let problem = Problem::new(ProblemCode::NoStandby, "alone").on(id(300)).of_service("web");
-    let problems = vec![problem.advising("; see", "cman why web")];
-    Diagnosis { problems, drained: vec![id(2)], ..Diagnosis::default() }
-}
-
-fn service() -> ServiceStatus {
-    ServiceStatus {
-        name: "web".into(),
-        resources: vec!["nginx.service".into()],
-        state: ServiceState::Stopping,
-        node: Some(id(1)),
-        reason: "the check failed".into(),
-        standby: vec![id(2)],
-        obstacles: vec![ServiceObstacle { node: id(3), text: "drained".into(), is_intended: true }],
-    }
 }
 
 fn service_event() -> Event {

@@ -10,9 +10,10 @@ use crate::{Health, Overview, json::Json, output::text};
 use cman_client::ipc::{
     copies::{CopyState, DataCopy},
     diagnosis::{Arbiter, MaintenanceStatus},
-    forecast::{Outlook, RetryPause, ServiceFailure, ServiceForecast},
     nodes::{NodeRelease, NodeState},
+    problems::Outlook,
     problems::{Problem, ProblemCode},
+    services::{RetryPause, ServiceFailure},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{Majority, NodeSet};
@@ -64,16 +65,18 @@ fn with_web(nodes: &str, n2: N2) -> Overview {
     let mut overview = overview(absent_nodes, NodeState::Dead);
     let n2 = &config.nodes[1];
     let obstacle = config.services[0].obstacle(n2, &parsed.fencing).map(String::from);
-    let obstacle =
-        obstacle.map(|text| ServiceObstacle { node: n2.id, text, is_intended: n2.drained });
-    overview.managed_services.push(ServiceStatus {
-        name: "web".into(),
+    let obstacle = obstacle.map(|text| ServiceObstacle {
+        node: n2.id,
+        text,
+        is_intended: n2.drained,
+        is_passing: false,
+    });
+    overview.services.push(ServiceStatus {
         resources: vec!["web.service".into()],
-        state: ServiceState::Running,
         node: Some(id(1)),
-        reason: String::new(),
         standby: facts.services[0].candidates[1..].to_vec(),
         obstacles: obstacle.into_iter().collect(),
+        ..ServiceStatus::new("web", ServiceState::Running)
     });
     if n2.drained {
         overview.diagnosis.drained.extend([n2.id]);
@@ -146,8 +149,8 @@ fn a_service_that_should_run_and_does_not_is_critical() {
         // An unrelated warning, which must not hide the service. It is the only problem if the
         // operator has stopped the service.
         overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
-        overview.managed_services[0].state = state;
-        overview.managed_services[0].node = None;
+        overview.services[0].state = state;
+        overview.services[0].node = None;
         let verdict = overview.verdict();
         assert_eq!(verdict.health, health);
         if health == Health::Critical {
@@ -163,11 +166,11 @@ fn a_service_that_should_run_and_does_not_is_critical() {
 #[test]
 fn an_unhealthy_service_that_counts_as_down_keeps_its_other_alarms() {
     let mut overview = drained();
-    overview.managed_services[0].state = ServiceState::Down;
-    assert!(!overview.is_unhealthy(&overview.managed_services[0]));
+    overview.services[0].state = ServiceState::Down;
+    assert!(!overview.is_unhealthy(&overview.services[0]));
     let alarm = Problem::new(ProblemCode::ServiceUnhealthy, "it keeps running").of_service("web");
     overview.diagnosis.problems.push(alarm);
-    assert!(overview.is_unhealthy(&overview.managed_services[0]));
+    assert!(overview.is_unhealthy(&overview.services[0]));
 
     let verdict = overview.verdict();
     assert_eq!(verdict.summary(), "SERVICE DOWN: alpha: web is not working. All 3 nodes are up.");
@@ -178,12 +181,16 @@ fn an_unhealthy_service_that_counts_as_down_keeps_its_other_alarms() {
 #[test]
 fn a_start_after_a_failure_is_critical_and_names_the_failure() {
     let mut overview = drained();
-    overview.managed_services[0].state = ServiceState::Starting;
+    overview.services[0].state = ServiceState::Starting;
     assert_eq!(overview.verdict().health, Health::Warning);
 
     // An obstacle that the operator has not caused shows that the service has failed on n2.
-    overview.managed_services[0].obstacles =
-        vec![ServiceObstacle { node: id(2), text: "the check failed".into(), is_intended: false }];
+    overview.services[0].obstacles = vec![ServiceObstacle {
+        node: id(2),
+        text: "the check failed".into(),
+        is_intended: false,
+        is_passing: false,
+    }];
     let line = overview.verdict().line();
     assert!(line.starts_with("CRITICAL") && line.contains("on n2: the check failed"), "{line}");
 }
@@ -191,7 +198,7 @@ fn a_start_after_a_failure_is_critical_and_names_the_failure() {
 #[test]
 fn a_service_whose_last_node_is_drained_advises_to_resume_that_node() {
     let mut overview = drained();
-    let web = &mut overview.managed_services[0];
+    let web = &mut overview.services[0];
     web.state = ServiceState::Down;
     web.node = None;
     assert_eq!(overview.verdict().problems[0].command.as_deref(), Some("cman node resume n2"));
@@ -283,7 +290,7 @@ fn a_maintenance_is_the_headline_unless_there_is_a_real_problem() {
     let maintenance = MaintenanceStatus { services: vec!["web".into()], ..Default::default() };
     overview.diagnosis.maintenance = Some(maintenance);
     overview.diagnosis.problems.push(Problem::new(ProblemCode::Maintenance, "new switch"));
-    overview.managed_services[0].reason = "no carrier".into();
+    overview.services[0].reason = "no carrier".into();
     let verdict = overview.verdict();
     assert_eq!(verdict.summary(), "MAINTENANCE: alpha: All 3 nodes are up. One node may fail.");
     assert!(verdict.line().starts_with("WARNING") && verdict.line().contains("new switch"));
@@ -293,23 +300,19 @@ fn a_maintenance_is_the_headline_unless_there_is_a_real_problem() {
     overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
     let verdict = overview.verdict();
     assert!(verdict.title() == "DEGRADED" && verdict.line().contains("slow"));
-    overview.managed_services[0].state = ServiceState::Down;
+    overview.services[0].state = ServiceState::Down;
     assert_eq!(overview.verdict().title(), "SERVICE DOWN");
 }
 
 /// `web` runs on no node.
 fn down(reason: &str, outlook: Outlook, failures: Vec<ServiceFailure>) -> Overview {
     let mut overview = healthy();
-    let web = &mut overview.managed_services[0];
+    let web = &mut overview.services[0];
     web.state = ServiceState::Down;
     web.node = None;
     web.reason = reason.to_owned();
-    overview.forecast.services.push(ServiceForecast {
-        name: "web".into(),
-        outlook,
-        failures,
-        copies: Vec::new(),
-    });
+    web.outlook = outlook;
+    web.failures = failures;
     overview
 }
 
@@ -338,11 +341,15 @@ fn a_failover_has_its_time_in_the_text_and_in_the_json() {
 #[test]
 fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_action() {
     let mut overview = healthy();
-    let web = &mut overview.managed_services[0];
+    let web = &mut overview.services[0];
     web.standby.clear();
     let text_of_obstacle = "its copy is being resynchronized".to_owned();
-    web.obstacles =
-        vec![ServiceObstacle { node: id(2), text: text_of_obstacle, is_intended: false }];
+    web.obstacles = vec![ServiceObstacle {
+        node: id(2),
+        text: text_of_obstacle,
+        is_intended: false,
+        is_passing: false,
+    }];
     overview.diagnosis.redundancy.services[0].candidates = vec![id(1)];
     let alarm = Problem::new(ProblemCode::CopyOutOfDate, "the copy is being resynchronized");
     overview.diagnosis.problems.push(alarm.on(id(2)).of_service("web"));
@@ -354,12 +361,8 @@ fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_actio
             ..DataCopy::unknown(id(2))
         },
     ];
-    overview.forecast.services.push(ServiceForecast {
-        name: "web".to_owned(),
-        outlook: Outlook::default(),
-        failures: Vec::new(),
-        copies,
-    });
+    overview.services[0].copies = copies;
+    overview.diagnosis.problems[0].outlook = Outlook::Ends;
 
     let text = text(&overview, None);
     assert!(text.contains("web is current on n1, and resynchronizing (42 %) on n2."), "{text}");
@@ -370,8 +373,8 @@ fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_actio
 
     // If the state of the copy is unknown, its alarm explains nothing. The obstacle must then be
     // shown.
-    overview.forecast.services[0].copies[1] = DataCopy::unknown(id(2));
-    overview.managed_services[0].obstacles[0].text = "`drbdadm up r0` has failed".to_owned();
+    overview.services[0].copies[1] = DataCopy::unknown(id(2));
+    overview.services[0].obstacles[0].text = "`drbdadm up r0` has failed".to_owned();
     assert!(json_of(&overview)["problems"].to_string().contains("`drbdadm up r0` has failed"));
 }
 
@@ -380,7 +383,7 @@ fn a_unit_that_starts_nowhere_needs_attention_and_shows_its_log() {
     let pause = Some(RetryPause { left: Duration::from_secs(8), had_run: false });
     let failure = ServiceFailure { node: id(2), pause, log: vec!["disk full".into()] };
     let mut overview = down("no node can run it", Outlook::NeedsAttention, vec![failure]);
-    overview.managed_services[0].standby.clear();
+    overview.services[0].standby.clear();
     let text = text(&overview, None);
 
     assert!(text.contains("cman will try again within 8 s."), "{text}");
@@ -391,7 +394,7 @@ fn a_unit_that_starts_nowhere_needs_attention_and_shows_its_log() {
 #[test]
 fn a_node_that_will_get_quorum_is_not_advised_to_confirm_anything() {
     let mut alone = overview(BOTH_OTHERS_ABSENT, NodeState::Dead);
-    alone.forecast.quorum = Outlook::Ends;
+    alone.diagnosis.quorum_outlook = Outlook::Ends;
     assert!(!json_of(&alone).to_string().contains("confirm-off"));
 }
 
@@ -416,4 +419,24 @@ fn a_node_that_is_both_late_and_absent_is_named_once() {
     pair.diagnosis.problems.push(Problem::new(ProblemCode::NodeLate, "late").on(Some(id(2))));
 
     assert_eq!(pair.verdict().explanation().matches("n2").count(), 1);
+}
+
+#[test]
+fn a_move_is_not_a_degradation() {
+    let mut overview = with_web("n1 n2", N2::Normal);
+    overview.services[0].state = ServiceState::Starting;
+    assert_eq!(overview.verdict().title(), "CHANGING");
+
+    // It runs again, but its former node has not offered itself yet.
+    let web = &mut overview.services[0];
+    web.state = ServiceState::Running;
+    web.standby.clear();
+    let text = "it is not ready at the moment".to_owned();
+    web.obstacles =
+        vec![ServiceObstacle { node: id(2), text, is_intended: true, is_passing: true }];
+    overview.diagnosis.redundancy.services[0].candidates = vec![id(1)];
+    assert_eq!(overview.verdict().title(), "CHANGING");
+
+    overview.services[0].obstacles[0].is_passing = false;
+    assert_eq!(overview.verdict().title(), "DEGRADED");
 }

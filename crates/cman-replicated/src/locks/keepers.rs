@@ -201,7 +201,17 @@ impl Locks {
 
     /// Begins a new view. `kept` are the nodes that have entered it together with this one. If any
     /// node was lost, the gate begins to wait for its work to stop (LK-04).
-    pub(crate) fn on_view(&mut self, now: Instant, epoch: Epoch, kept: &NodeSet, any_lost: bool) {
+    pub(crate) fn on_view(
+        &mut self,
+        now: Instant,
+        epoch: Epoch,
+        kept: &NodeSet,
+        any_lost: bool,
+        out: &mut Outbox,
+    ) {
+        for news in super::jobs::out_of_sight(&self.table, kept) {
+            out.push(Output::Job(news));
+        }
         self.table.on_view(epoch, kept);
         self.service_changes += 1;
         if any_lost {
@@ -222,6 +232,9 @@ impl Locks {
         }
         if let Some(conflict) = self.rivals.on_operation(sender, &operation) {
             out.push(Output::LockConflict(conflict));
+        }
+        if let Some(news) = super::jobs::of_operation(&self.table, sender, &operation) {
+            out.push(Output::Job(news));
         }
 
         // The holder of a service that is no longer configured can block the units of all other

@@ -12,7 +12,7 @@ use cman_ipc::{
     copies::{CopyLink, CopyState, DataCopy},
     diagnosis::ServicePlaces,
     locks::ListedLock,
-    problems::{Problem, ProblemCode},
+    problems::{Outlook, Problem, ProblemCode},
 };
 use cman_types::NodeId;
 
@@ -125,7 +125,8 @@ impl Subject<'_> {
             CopyState::Resynchronizing => match self.copy.synced_percent {
                 Some(percent) => problem(&format!("is being resynchronized: {percent} % in sync")),
                 None => problem("is being resynchronized"),
-            },
+            }
+            .with_outlook(Outlook::Ends),
             // The holder is using this copy, because its own disk has failed. That has an alarm.
             CopyState::OutOfDate
                 if self.other.state == CopyState::DiskFailed && self.is_in_use() =>

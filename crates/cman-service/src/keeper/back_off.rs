@@ -11,7 +11,7 @@
 //! `remedy.rs`. So a service that works nowhere stops moving when every node has been tried.
 
 use super::{Action, Peers};
-use cman_ipc::forecast::RetryPause;
+use cman_ipc::services::RetryPause;
 use cman_reports::{HolderState, Reason};
 use cman_types::{Instant, NodeId};
 use core::time::Duration;

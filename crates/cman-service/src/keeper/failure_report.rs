@@ -41,8 +41,11 @@ impl Service {
         }
 
         // While the service is running, this only notes when a coming outage would have begun.
+        // A failed readiness check does not mean that clients are affected.
+        let is_only_unready =
+            matches!(state, HolderState::Unhealthy(problem) if problem.is_about_readiness());
         if let Phase::Active(health) = &self.phase
-            && *state == HolderState::Running
+            && (*state == HolderState::Running || is_only_unready)
         {
             self.failing_since = self.first_failed_test(now, health);
             self.withdraw_interruption();

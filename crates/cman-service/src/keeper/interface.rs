@@ -16,7 +16,7 @@ use crate::{
     units::Observation,
 };
 use cman_config::{ReadyCheck, ServiceCheck};
-use cman_ipc::{forecast::RetryPause, locks::ListedLock};
+use cman_ipc::{locks::ListedLock, services::RetryPause};
 use cman_reports::{Content, DepartureNotice, HolderState};
 use cman_types::{NodeId, NodeSet};
 use std::collections::BTreeSet;

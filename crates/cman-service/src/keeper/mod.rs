@@ -123,7 +123,7 @@ use crate::{
 };
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
-use cman_ipc::forecast::RetryPause;
+use cman_ipc::services::RetryPause;
 use cman_reports::{HolderState, PlannedStop, Reason};
 use cman_types::{Instant, lock::STOP_TIME};
 use core::time::Duration;
@@ -180,6 +180,8 @@ pub struct Service {
     interruption: Option<(Interruption, Instant)>,
     /// Since when checks or probes have been failing, while the service still counts as running.
     failing_since: Option<Instant>,
+    /// Whether the first request waits for the head start of the preferred nodes (KP-01).
+    is_giving_way: bool,
 
     // The work.
     phase: Phase,
@@ -241,6 +243,7 @@ impl Service {
             shown_log: None,
             interruption: None,
             failing_since: None,
+            is_giving_way: false,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -322,6 +325,8 @@ impl Service {
     /// their reports have lasted.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
+            // The head start of the other nodes ends when one of them has the service.
+            Phase::Idle if self.is_giving_way && self.request == RequestState::None => true,
             // A failed stop has got a node fenced. That is forgotten when the service has been
             // healthy on some node for a while, which only the reports show.
             _ if self.fencing_memory.has_caused_fencing() => true,
@@ -347,6 +352,21 @@ impl Service {
     /// When the addresses are announced next. All other timers can wait for the caller's next tick.
     pub fn wake_at(&self) -> Option<Instant> {
         Some(self.addresses.as_ref()?.next_announcement())
+    }
+
+    /// Whether the service neither runs here nor is about to, so that nothing that it may be waiting
+    /// for is urgent.
+    pub fn is_at_rest(&self) -> bool {
+        let is_waiting = match self.request {
+            RequestState::Waiting { .. } => true,
+            RequestState::None => self.assignment.enabled_plan().is_none(),
+            _ => false,
+        };
+        is_waiting
+            && matches!(self.phase, Phase::Idle)
+            && !self.is_responsible()
+            && self.replica.is_none()
+            && !self.readiness.is_in_doubt()
     }
 
     /// Records an event. The next call of [`Self::advance`] returns the resulting actions.
@@ -538,6 +558,7 @@ impl Service {
             && self.is_connected
         {
             self.request_from = now + times::head_start_over(plan.rank);
+            self.is_giving_way = true;
             // The unit may already be running on some node, which needs time to report that.
             if self.work.unit.is_some() {
                 self.request_from += times::STRAY_REPORT_TIME;
@@ -605,6 +626,10 @@ impl Service {
 
     fn on_peers(&mut self, now: Instant, peers: &Peers) {
         self.back_off.on_peers(now, peers);
+
+        if self.is_giving_way && peers.holder.as_ref().is_some_and(|state| !state.is_ending()) {
+            self.request_from = self.request_from.min(now);
+        }
 
         // A node that is not ready may become a candidate as a last resort, but only after the
         // ready nodes have had time to make their requests.

@@ -166,6 +166,11 @@ impl Readiness {
         self.state == ReadyState::Pending
     }
 
+    /// Whether a failed run is about to be repeated.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.state == ReadyState::FailedOnce
+    }
+
     /// Whether the service may run only on a ready node.
     pub(super) fn is_required(&self) -> bool {
         self.check.as_ref().is_some_and(|check| check.is_required)

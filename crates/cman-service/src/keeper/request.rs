@@ -191,6 +191,7 @@ impl Service {
     }
 
     fn send_request(&mut self, now: Instant, offer: Offer) {
+        self.is_giving_way = false;
         self.reported = self.candidacy().first_state();
         self.actions.push(Action::Request(offer.clone()));
         self.request = RequestState::Waiting { offer, failback_at: now + FAILBACK_AFTER };

@@ -81,7 +81,7 @@ fn shown_in(situation: Situation, locks: &[ListedLock]) -> Shown {
         unresponsive: &NodeSet::new(),
         fencings: &PendingFencings::new(),
     };
-    let (status, _) = facts.assess(&config.services[0], None);
+    let status = facts.assess(&config.services[0], None, |_| Outlook::Ends);
     (status.state.name(), status.node.map(NodeId::get), status.reason)
 }
 
@@ -122,7 +122,7 @@ fn a_node_without_a_fence_method_is_not_taken_for_one_without_a_keeper() {
         unresponsive: &NodeSet::new(),
         fencings: &PendingFencings::new(),
     };
-    let (status, _) = facts.assess(&config.services[0], None);
+    let status = facts.assess(&config.services[0], None, |_| Outlook::Ends);
     assert_eq!(status.obstacles[0].text, "the node has no fence method");
 }
 
@@ -147,8 +147,9 @@ fn during_failover(
         unresponsive: &unresponsive.map(node).into_iter().collect(),
         fencings: &[(node(3), fencing)].into(),
     };
-    let (status, forecast) = facts.assess(&config.services[0], stop_wait);
-    (status, forecast.outlook)
+    let status = facts.assess(&config.services[0], stop_wait, |_| Outlook::Ends);
+    let outlook = status.outlook;
+    (status, outlook)
 }
 
 const fn within(seconds: u64) -> Outlook {
@@ -246,6 +247,7 @@ fn holders_by_reader(locks: &[ListedLock]) -> [(&'static str, Option<NodeId>); 6
         candidates: Vec::new(),
         needs_fencing: false,
         is_pinned: false,
+        has_replicas: false,
     };
     narrow_places(&mut places, service, locks, |_| true);
     let is_held_by = |own: &NodeId| Peers::of(&reports, *own).is_held_here;
@@ -285,6 +287,7 @@ fn dependable(locks: &[ListedLock]) -> Vec<u32> {
         candidates: vec![node(1), node(2)],
         needs_fencing: false,
         is_pinned: false,
+        has_replicas: false,
     };
     narrow_places(&mut places, &config().services[0], locks, |_| true);
     places.candidates.into_iter().map(NodeId::get).collect()

@@ -7,8 +7,9 @@
 
 use crate::Facts;
 use cman_ipc::{
-    NodeStatus,
+    ClusterState, NodeStatus,
     diagnosis::MaintenanceStatus,
+    fencing::Standing,
     nodes::NodeState,
     problems::{Problem, ProblemCode},
 };
@@ -48,15 +49,17 @@ pub struct PlannedWork {
 }
 
 impl PlannedWork {
-    /// Infers the planned work from the replies of a daemon. `left` are the nodes that have left
-    /// the cluster cleanly, and the [`Newcomers`].
+    /// Infers the planned work from the reply of a daemon. `newcomers` are absent on purpose too.
     #[must_use]
-    pub fn of(facts: &Facts<'_>, left: impl Iterator<Item = NodeId>) -> Self {
+    pub fn of(state: &ClusterState, newcomers: Vec<NodeId>) -> Self {
+        let facts = Facts(state);
+        let left = state.fencing.iter().filter(|node| node.standing == Standing::Left);
         // A node that has withdrawn by itself, because of a fault, was not stopped by an operator.
         let leaving = facts.nodes.iter().filter(|node| node.state == NodeState::Leaving);
         let stopped = leaving
             .map(|node| node.id)
-            .chain(left)
+            .chain(left.map(|left| left.node))
+            .chain(newcomers)
             .filter(|node| !facts.reports(ProblemCode::NodeWithdrew, *node));
 
         // If a service has no failure on record, any change of its state is intended.
@@ -101,6 +104,8 @@ impl PlannedWork {
             NotFenceable => !self.stopped_nodes.is_empty(),
             // The node has left by itself, because of a fault.
             NodeWithdrew => false,
+            // Nothing repeats the run, even if an operator has stopped its node.
+            JobLost => false,
             // These are expected after the end of a maintenance, or the addition of a witness.
             VoteDelayed | WitnessTrial | WitnessVoteNew => true,
             _ => problem.node.is_some_and(|node| self.stopped_nodes.contains(node)),

@@ -9,6 +9,7 @@
 //!
 //! Messages are rate-limited, depending on what is due:
 //!
+//! - An overlap, in which a service has run on two nodes, is sent at once.
 //! - A new critical problem is sent without a pause.
 //! - Other *news* waits until a minute after the last message.
 //! - A *repetition* only concerns problems or services that were reported within the last hour.
@@ -137,8 +138,10 @@ impl Tracked {
     fn has_outlasted_delay(&self, now: Instant, delay: Duration) -> bool {
         // A service that has run on two nodes at once is reported without delay. That problem never
         // ends by itself, and the data can be saved only while the service is still running. After
-        // a failed fencing, services are down until the operator acts.
-        if matches!(self.problem.code, ProblemCode::ServiceOverlap | ProblemCode::FencingFailed) {
+        // a failed fencing, services are down until the operator acts. A lost run of a job is
+        // over when it is noticed, so there is nothing to wait for.
+        use ProblemCode::{FencingFailed, JobLost, ServiceOverlap};
+        if matches!(self.problem.code, ServiceOverlap | FencingFailed | JobLost) {
             return true;
         }
         // Planned work lengthens the delay of a warning, but not that of a critical problem. The
@@ -330,6 +333,12 @@ impl Schedule {
         if !self.has_changes(now) && !needs_reminder {
             self.due_since = None;
             return None;
+        }
+
+        // The data of an overlap can be saved only if somebody acts soon.
+        let is_overlap = |tracked: &Tracked| tracked.problem.code == ProblemCode::ServiceOverlap;
+        if self.problems.values().any(|tracked| tracked.is_due && is_overlap(tracked)) {
+            return Some(self.report(now));
         }
 
         let pause = if self.new_problems().any(Tracked::is_critical) || needs_reminder {

@@ -430,3 +430,24 @@ fn earlier_outages_do_not_delay_the_news_of_one_that_lasts() {
     cluster.run_for(UNTIL_REPORTED + POLL_INTERVAL, &down);
     assert_eq!(cluster.take_messages(), ["n1: New ServiceDown"]);
 }
+
+#[test]
+fn an_overlap_is_sent_at_once_even_right_after_another_message() {
+    let mut cluster = Cluster::new();
+    cluster.run_for(UNTIL_REPORTED, &[problem_on(3, NodeAbsent)]);
+    cluster.take_messages();
+
+    cluster.run_for(POLL_INTERVAL, &[db_problem_on(3, ServiceOverlap)]);
+
+    assert_eq!(cluster.take_messages(), ["n1: New ServiceOverlap, Resolved NodeAbsent"]);
+}
+
+#[test]
+fn a_lost_run_is_reported_however_soon_the_next_one_ends() {
+    let mut cluster = Cluster::new();
+
+    cluster.run_for(POLL_INTERVAL, &[problem_on(2, JobLost).of_service("backup")]);
+    cluster.run_for(UNTIL_REPORTED, &[]);
+
+    assert_eq!(cluster.take_messages(), ["n1: Passed JobLost"]);
+}

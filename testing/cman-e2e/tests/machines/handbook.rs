@@ -434,6 +434,23 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
     // Each run has logged a line that begins with its minute.
     let minutes: BTreeSet<_> = runs.lines().filter_map(|run| run.split(' ').next()).collect();
     ensure!(minutes.len() == runs.lines().count(), "the job has run twice in a minute: {runs}");
+
+    // The guide's timer falls due while n3 is off, and must not make up for that afterwards.
+    let due = machines.run(1, "date -d '+12 seconds' '+%F %T'")?;
+    let soon = format!(
+        "sed -i 's/^OnCalendar=.*/OnCalendar={}/' /etc/systemd/system/backup.timer
+        systemctl daemon-reload; systemctl restart backup.timer",
+        due.trim()
+    );
+    machines.run_on(&machines.all(), &soon)?;
+    reader.machines.shut_down(3)?;
+    reader.machines.repeat(1, "cman why backup | grep 'status 0'", TIMEOUT)?;
+    // The holder keeps the lock for a while, which would hide a second run.
+    reader.machines.repeat(1, "! cman lock list | grep backup", 2 * TIMEOUT)?;
+    reader.machines.boot(&[3])?;
+    let after_boot = "cman start --quorum; sleep 3; systemctl is-active backup.timer; cman log";
+    let log = reader.machines.run(3, after_boot)?;
+    ensure!(log.matches("job backup started").count() == 1, "{log}");
     Ok(())
 }
 

@@ -143,8 +143,9 @@ fn a_node_knows_the_releases_of_the_members() -> Result<()> {
     let knows_releases = |count: usize| {
         move |cluster: &Cluster| {
             let run_dir = cluster.node(1)?.run_dir();
-            let known =
-                cman_client::Connection::open_to_read(&run_dir, "test", TIMEOUT)?.releases()?;
+            let known = cman_client::Connection::open_to_read(&run_dir, "test", TIMEOUT)?
+                .cluster_state(false)?
+                .releases;
             Ok(known
                 .iter()
                 .map(|member| &*member.release)

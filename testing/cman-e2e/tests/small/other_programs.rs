@@ -4,6 +4,7 @@
 mod alert_delivery;
 mod alerts;
 mod browser;
+mod chromium;
 mod ctdb;
 mod distance;
 mod original;

@@ -16,6 +16,7 @@ mod changes;
 mod display;
 mod readiness;
 mod spread;
+mod truth;
 
 use crate::arp;
 use anyhow::{Context, Result, ensure};

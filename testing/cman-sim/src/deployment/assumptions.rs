@@ -9,7 +9,7 @@
 //! may be left, and rivals that have met in one view must have been reported (LK-11).
 
 use cman_diagnosis::overlaps::OverlapLog;
-use cman_failover_plan::recovery::Purpose;
+use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 
 use super::{Deployment, MAIN_SERVICE};

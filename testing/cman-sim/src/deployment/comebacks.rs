@@ -5,7 +5,7 @@
 //! over. A *guard* lets the watchdog reset its machine, and promises the others a time for that.
 
 use cman_config::combinations::{Arbiter, FenceKind};
-use cman_failover_plan::recovery::Purpose;
+use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 
 use super::{

@@ -4,10 +4,10 @@
 //! The steps are planned by the code of the real command. This module carries them out. A parameter
 //! `on` is the host on which the operator gives the command.
 
-use cman_failover_plan::recovery::{AbsentNode, Purpose, Situation, Step, TieBreaker};
 use cman_node::Command;
 use cman_replicated::fencing::{NodeFencing, Standing};
 use cman_types::VoteChange;
+use cman_verdict::failover::recovery::{AbsentNode, Purpose, Situation, Step, TieBreaker};
 
 use super::{Deployment, POLL_INTERVAL, operator::FencedMachine};
 use crate::{

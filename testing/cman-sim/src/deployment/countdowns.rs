@@ -4,7 +4,7 @@
 //! The wait must end within every time that was announced. And the status must not ask for an
 //! operator while the failover is proceeding by itself.
 
-use cman_ipc::{fencing::FenceWait, forecast::Outlook, services::ServiceState};
+use cman_ipc::{fencing::FenceWait, problems::Outlook, services::ServiceState};
 use cman_node::Status;
 use cman_types::Epoch;
 use core::time::Duration;
@@ -68,15 +68,14 @@ impl Deployment<'_> {
 
         let now = self.world.now;
         let view = own.view.as_ref().map(|view| view.id.epoch);
-        let (services, forecasts) = self.shown_services(host);
-        for (service, forecast) in services.into_iter().zip(forecasts) {
+        for service in self.shown_services(host) {
             // A service waits for a failover only if it runs nowhere, and a node could take it.
             if service.node.is_some() || service.standby.is_empty() {
                 continue;
             }
 
             let wait = Wait { host, service: service.name, view };
-            let announced = match forecast.outlook {
+            let announced = match service.outlook {
                 Outlook::EndsWithin(left) => Some(now + nanos(left)),
                 // The status asks for an operator, although the failover needs none.
                 Outlook::NeedsAttention if service.state == ServiceState::Down => {

@@ -8,10 +8,10 @@
 
 use cman_config::Config;
 use cman_diagnosis::{Announced, LongWaits, Machine, Observations, alarms, maintenance, replies};
-use cman_ipc::{forecast::Assessment, outages::ServiceOutage};
+use cman_ipc::{ClusterState, outages::ServiceOutage};
 use cman_node::Status;
 use cman_types::NodeId;
-use cman_verdict::{Facts, Health, Verdict};
+use cman_verdict::{Health, Verdict};
 use cman_witness_log::{Problem, ProblemKind, Report};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,12 +54,10 @@ pub(crate) fn announcements(
 pub(super) fn with_facts<T>(
     seen: &Observations<'_>,
     outages: &[ServiceOutage],
-    judge: impl FnOnce(Facts<'_>) -> T,
+    judge: impl FnOnce(&ClusterState) -> T,
 ) -> T {
-    let Assessment { diagnosis, services, forecast } = &cman_diagnosis::assess(seen);
-    let status = &replies::status(seen, seen.at);
-    let nodes = &replies::nodes(seen);
-    judge(Facts { status, nodes, paths: &[], services, diagnosis, forecast, outages })
+    let state = cman_diagnosis::cluster_state(seen, replies::status(seen, seen.at));
+    judge(&ClusterState { outages: outages.to_vec(), ..state })
 }
 
 impl Deployment<'_> {

@@ -10,7 +10,6 @@ use cman_config::{
     Parsed, ServiceConfig,
     combinations::{Arbiter, FenceKind},
 };
-use cman_failover_plan::recovery::Purpose;
 use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},
@@ -18,6 +17,7 @@ use cman_replicated::{
 use cman_reports::{Content, ServiceReport};
 use cman_service::{Plan, Work};
 use cman_types::NodeId;
+use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 use std::collections::BTreeSet;
 

@@ -8,10 +8,10 @@
 
 use cman_config::{Mount, Parsed, ServiceConfig, Step};
 use cman_edit::NewService;
-use cman_failover_plan::recovery::Purpose;
 use cman_ipc::copies::{CopyState, DataCopy};
 use cman_node::Session;
 use cman_service::drbd::copies;
+use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 
 use super::{

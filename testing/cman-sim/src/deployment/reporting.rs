@@ -414,7 +414,7 @@ fn send(
         digest.verdict(now, &verdict);
         let problems: Vec<_> =
             verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
-        schedule.on_verdict(now, &problems, &PlannedWork::of(&facts, core::iter::empty()));
+        schedule.on_verdict(now, &problems, &PlannedWork::of(facts, Vec::new()));
         verdict.health
     });
 

@@ -4,10 +4,7 @@
 //! whole quiet period, in which the network works and no new fault occurs.
 
 use cman_config::ServiceConfig;
-use cman_ipc::{
-    forecast::ServiceForecast,
-    services::{ServiceState, ServiceStatus},
-};
+use cman_ipc::services::{ServiceState, ServiceStatus};
 use cman_service::Work;
 use std::collections::BTreeSet;
 
@@ -31,9 +28,9 @@ impl Deployment<'_> {
         }
     }
 
-    /// What the daemon of a host reports about the services: the status and the forecast of each,
+    /// What the daemon of a host reports about the services: the status of each,
     /// in the order of the configuration.
-    pub(super) fn shown_services(&self, on: usize) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+    pub(super) fn shown_services(&self, on: usize) -> Vec<ServiceStatus> {
         self.observe(on, |seen| seen.services()).unwrap_or_default()
     }
 
@@ -52,7 +49,7 @@ impl Deployment<'_> {
             if !status(self.world, on).is_some_and(|own| own.quorate) {
                 continue;
             }
-            let (statuses, _) = self.shown_services(on);
+            let statuses = self.shown_services(on);
             for (service, shown) in parsed.config.services.iter().zip(&statuses) {
                 if let Some(difference) = self.difference(service, shown) {
                     differences.insert(format!("{:?} shows {difference}", host.node));

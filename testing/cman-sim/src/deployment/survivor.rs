@@ -15,7 +15,7 @@ use cman_config::{
     service_settings::{FENCING, Value},
 };
 use cman_edit::{EditError, EditableFile, Edited, NewService};
-use cman_failover_plan::recovery::Purpose;
+use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 use std::rc::Rc;
 

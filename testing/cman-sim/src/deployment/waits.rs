@@ -13,9 +13,9 @@ use cman_config::{
     ServiceConfig,
     combinations::{Arbiter, FenceKind},
 };
-use cman_failover_plan::{TakeoverTimes, recovery::Purpose};
 use cman_reports::{Content, ServiceReport};
 use cman_service::Work;
+use cman_verdict::failover::{TakeoverTimes, recovery::Purpose};
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 
@@ -98,7 +98,7 @@ impl Deployment<'_> {
         let host = &self.world.hosts[holder];
         let has_half_of_votes = host.in_force().votes_of(host.node) * 2 >= all_votes;
         let needs_witness = has_half_of_votes && config.witness.is_some();
-        let times = TakeoverTimes::of(&conf.parsed, needs_witness);
+        let times = TakeoverTimes::of(&conf.parsed.config, &conf.parsed.fencing, needs_witness);
 
         self.world.log(holder, || format!("holds {} at {case:?}: {times:?}", service.name));
         self.keepers.machines.agent_time = Some(Duration::ZERO);

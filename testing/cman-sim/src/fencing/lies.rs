@@ -2,7 +2,7 @@
 //! fencing without having done anything. The product's [`Doubts`] keep such a device from counting
 //! (FR-23).
 
-use cman_failover_plan::doubts::{Doubts, MethodId};
+use cman_verdict::failover::doubts::{Doubts, MethodId};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -205,7 +205,8 @@ impl Machines {
     pub(super) fn settings_of(&self, world: &World, host: usize) -> Settings {
         let node = world.hosts[host].node;
         let parsed = world.hosts[host].in_force().parsed();
-        let configured = parsed.and_then(|parsed| cman_failover_plan::fence_settings(parsed, node));
+        let configured =
+            parsed.and_then(|parsed| cman_verdict::failover::fence_settings(parsed, node));
         configured.unwrap_or_else(|| {
             // Without a `cluster.conf`, the first node of a pair fences at once, and the second
             // waits.

@@ -55,6 +55,7 @@ impl World {
                     self.note_check(check);
                 }
                 Event::Transitional(_) => is_after_transitional = true,
+                Event::Job(_) => {}
                 Event::LockConflict(_) => self.lock_conflicts += 1,
                 Event::Returned(news) => {
                     self.lock_conflicts += news.conflicts.len();

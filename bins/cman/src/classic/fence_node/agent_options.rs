@@ -66,7 +66,7 @@ fn metadata(request: &Request) -> Metadata {
     Metadata {
         name: "fence_node",
         purpose,
-        timeout_seconds: cman_failover_plan::AGENT_TIME_LIMIT.as_secs(),
+        timeout_seconds: cman_verdict::failover::AGENT_TIME_LIMIT.as_secs(),
         unfences,
     }
 }

@@ -78,7 +78,7 @@ impl Log {
     }
 
     fn selects(&self, recorded: &Recorded) -> bool {
-        self.since.is_none_or(|since| i128::from(recorded.message.at) >= since.as_nanosecond())
+        self.since.is_none_or(|since| i128::from(recorded.latest_time()) >= since.as_nanosecond())
             && self.node.is_none_or(|node| recorded.concerns(node))
     }
 

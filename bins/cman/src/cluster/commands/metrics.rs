@@ -29,13 +29,9 @@ pub(crate) fn run(common: &Common, format: Format, http: bool) -> Result<(), Fai
 }
 
 fn read(common: &Common) -> Result<Observed, Error> {
-    let mut daemon = common.connect_monitor()?;
-    let overview = Overview::read(&mut daemon)?;
     Ok(Observed {
-        overview,
+        overview: Overview::read(&mut common.connect_monitor()?)?,
         dialect: common.dialect,
-        fencings: daemon.open_fencings()?,
-        messages: daemon.daemon_metrics()?,
     })
 }
 

@@ -18,7 +18,7 @@ use cman_client::{
 };
 use cman_config::{EditableFile, Step, has_secrets, redact};
 use cman_io::regular_file;
-use cman_overview::events;
+use cman_overview::{events, history};
 use cman_service::steps::Mask;
 use cman_tool_support::{FAILED, Failure};
 use cman_types::secret::HIDDEN;
@@ -51,7 +51,12 @@ pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     // The journal may contain secrets: in the output of resource agents (the scripts that start
     // services) and their programs, and in the messages of earlier releases.
     let mask = parameter_mask(&config);
-    parts.add("system.txt", system::facts(|journal| mask.apply(&redact_health_checks(journal))));
+    parts.add(
+        "system.txt",
+        system::facts(&service_units(&config), |journal| {
+            mask.apply(&redact_health_checks(journal))
+        }),
+    );
     parts.add_list_of_problems();
 
     let now = Timestamp::now();
@@ -75,6 +80,14 @@ fn parameter_mask(config: &[u8]) -> Mask {
     let services = cman_config::parse("", config).map(|parsed| parsed.config.services);
     let services = services.unwrap_or_default();
     Mask::of(services.iter().flat_map(|service| &service.steps).filter_map(Step::agent))
+}
+
+/// The systemd units that the configuration names as parts of services.
+fn service_units(config: &[u8]) -> Vec<String> {
+    let services = cman_config::parse("", config).map(|parsed| parsed.config.services);
+    let services = services.unwrap_or_default();
+    let steps = services.iter().flat_map(|service| &service.steps);
+    steps.filter_map(Step::unit).map(str::to_owned).collect()
 }
 
 /// The name of the archive. Characters that are unsafe in a path are replaced.
@@ -149,6 +162,15 @@ impl Parts {
             let lines =
                 events.iter().map(|event| format!("{}\n", json::value(render::json::event(event))));
             self.add("events.jsonl", lines.collect::<String>());
+        }
+        if let Some(members) = self.keep_or_note("log", daemon.member_events())
+            && let Some(state) = self.keep_or_note("state", daemon.cluster_state(false))
+        {
+            let lines = history::merge(members).into_iter().map(|event| event.line(&state.nodes));
+            self.add("cluster-log.txt", lines.collect::<String>());
+            let explain =
+                |service| super::why::service_sentences(&state, service).join("\n") + "\n\n";
+            self.add("why.txt", state.services.iter().map(explain).collect::<String>());
         }
         if let Some(events) = self.keep_or_note("present", current_events(common)) {
             self.add_lines("present.txt", &events);

@@ -1,5 +1,5 @@
-//! `cman why`, which explains why a node last left the cluster, or why a service is in its present
-//! state. This module collects the facts from the daemon, and `render` turns them into sentences.
+//! `cman why`, which explains why a node last left the cluster, why a service is in its present
+//! state, or what has become of the runs of a job. This module collects the facts from the daemon, and `render` turns them into sentences.
 
 use super::{kill, log::connect};
 use crate::{
@@ -9,15 +9,14 @@ use crate::{
 };
 use cman_client::{
     Connection,
-    ipc::{Event, NodesReply, StatusReply},
+    ipc::{ClusterState, Event, NodeStatus, NodesReply, services::ServiceStatus},
 };
 use cman_overview::{
     history,
     service_history::{PeriodJson, ServiceHistory},
-    services::{self, ServiceRow},
+    services::ServiceRow,
 };
 use cman_tool_support::Failure;
-use cman_types::NodeId;
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -35,89 +34,86 @@ struct Json<'a> {
 enum Subject<'a> {
     Node(&'a str),
     Service(&'a str),
+    Job(&'a str),
 }
 
-/// Explains the node or the service `name`, by default this node.
+/// Explains the node, the service or the job `name`, by default this node.
 pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
-    let status = daemon.status()?;
-    let nodes = daemon.nodes()?;
-    let name = name.unwrap_or(&status.node_name);
-    // A name that is not that of a node is tried as that of a service.
-    match kill::find(&nodes, name) {
-        Ok(id) => explain_node(common, &mut daemon, &status, &nodes, id),
-        Err(unknown) => explain_service(common, &mut daemon, &status, &nodes, name, unknown),
+    let state = daemon.cluster_state(false)?;
+    let name = name.unwrap_or(&state.status.node_name);
+
+    let id = kill::find(&NodesReply { nodes: state.nodes.clone() }, name);
+    if let Some(node) = state.nodes.iter().find(|node| id.as_ref().is_ok_and(|id| *id == node.id)) {
+        return explain_node(common, &mut daemon, &state, node);
+    }
+    if let Some(service) = state.services.iter().find(|service| service.name == name) {
+        let history = Some(ServiceHistory::of(&state, name).json());
+        let sentences = service_sentences(&state, service);
+        return print_sentences(common, Subject::Service(name), &sentences, history);
+    }
+    let events = history::merge(daemon.member_events()?);
+    match render::why_job::sentences(name, &events, &state.nodes) {
+        Some(sentences) => print_sentences(common, Subject::Job(name), &sentences, None),
+        None => id.map(drop).map_err(|unknown| {
+            unknown.with_advice("No service has this name, and no run of such a job is recorded.")
+        }),
     }
 }
 
 fn explain_node(
     common: &Common,
     daemon: &mut Connection,
-    status: &StatusReply,
-    nodes: &NodesReply,
-    id: NodeId,
+    state: &ClusterState,
+    node: &NodeStatus,
 ) -> Result<(), Failure> {
-    let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
     let mut members = daemon.member_events()?;
     // The clocks of the members may differ, so convert all times to the clock of this node.
     history::align(&mut members);
 
     let story = Story {
         node,
-        nodes: &nodes.nodes,
+        nodes: &state.nodes,
         members: &members,
-        links: status.links.len(),
-        has_quorum: status.quorum.quorate,
+        links: state.status.links.len(),
+        has_quorum: state.status.quorum.quorate,
         dialect: common.dialect,
     };
-    let mut sentences = story.sentences();
-    let is_change = |event: &_| matches!(event, Event::Node(change) if change.node == id);
-    sentences.extend(last_outage(daemon, &status.node_name, is_change)?);
+    let mut sentences = Vec::new();
+    if state.is_silent(node.id) {
+        sentences.push(format!("{} is not responding, but has not been removed yet.", node.name));
+    }
+    sentences.extend(story.sentences());
+    let is_change = |event: &_| matches!(event, Event::Node(change) if change.node == node.id);
+    sentences.extend(last_outage(state, is_change));
     print_sentences(common, Subject::Node(&node.name), &sentences, None)
 }
 
-/// Fails with `unknown` if no service has this name.
-fn explain_service(
-    common: &Common,
-    daemon: &mut Connection,
-    status: &StatusReply,
-    nodes: &NodesReply,
-    name: &str,
-    unknown: Failure,
-) -> Result<(), Failure> {
-    let nodes = &nodes.nodes;
-    let (services, forecast) = services::read(daemon)?;
-    let service = services.into_iter().find(|service| service.name == name).ok_or(unknown)?;
-    let diagnosis = daemon.diagnosis()?;
+/// The present state of a service, and its history.
+pub(super) fn service_sentences(state: &ClusterState, service: &ServiceStatus) -> Vec<String> {
+    let ClusterState { nodes, diagnosis, .. } = state;
+    let name = service.name.as_str();
     // The row is the service's present state as `cman status` shows it, and `past` is its history.
-    let row = ServiceRow::new(&service, nodes)
-        .with_forecast(&forecast, nodes)
-        .with_dependable_standbys(&diagnosis, nodes);
-    let events = history::merge(daemon.member_events()?);
-    let past = ServiceHistory::of_members(&service, &events).with_outages(&daemon.outages()?);
+    let row = ServiceRow::new(service, nodes).with_dependable_standbys(diagnosis, nodes);
+    let past = ServiceHistory::of(state, name);
 
     // An alarm that the service has run on two nodes at once comes first.
-    let mut sentences = Vec::from_iter(tied_services(&diagnosis).remove(name));
-    sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, nodes));
+    let mut sentences = Vec::from_iter(tied_services(diagnosis).remove(name));
+    sentences.extend(render::why_service::sentences(&row, state, &past));
     let is_change = |event: &_| matches!(event, Event::Service(change) if change.service == name);
-    sentences.extend(last_outage(daemon, &status.node_name, is_change)?);
-    print_sentences(common, Subject::Service(name), &sentences, Some(past.json(nodes)))
+    sentences.extend(last_outage(state, is_change));
+    sentences
 }
 
-/// Describes the last network outage that this node, `own`, has seen, if it may explain the last
-/// change of the node or the service. `is_change` selects the events of such changes.
-fn last_outage(
-    daemon: &mut Connection,
-    own: &str,
-    is_change: impl Fn(&Event) -> bool,
-) -> Result<Vec<String>, Failure> {
-    let Some(outage) = daemon.diagnosis()?.last_outage else {
-        return Ok(Vec::new());
-    };
-    let change = daemon.past_events()?.into_iter().rfind(|message| is_change(&message.event));
+/// Describes the last network outage that this node has seen, if it may explain the last change of
+/// the node or the service. `is_change` selects the events of such changes.
+fn last_outage(state: &ClusterState, is_change: impl Fn(&Event) -> bool) -> Vec<String> {
+    let Some(outage) = state.diagnosis.last_outage else { return Vec::new() };
+    let change = state.events.iter().rfind(|message| is_change(&message.event));
     // An outage long before the last change does not explain it. Without a change, any outage is
     // shown.
-    Ok(render::why_outage::sentences(own, outage, change.map_or(0, |message| message.at)))
+    let changed_at = change.map_or(0, |message| message.at);
+    render::why_outage::sentences(&state.status.node_name, outage, changed_at)
 }
 
 fn print_sentences(

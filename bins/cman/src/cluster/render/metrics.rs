@@ -7,15 +7,15 @@
 use crate::ui::Dialect;
 use cman_client::ipc::{
     Event, NetworkPath, NodeStatus,
-    classic::{FencingState, OpenFencing},
+    classic::FencingState,
     copies::CopyState,
+    event::{JobChange, JobEvent},
     nodes::NodeState,
     problems::ProblemCode,
-    reply::DaemonMetrics,
     services::{ServiceState, ServiceStatus},
 };
 use cman_overview::{
-    Overview, Verdict, events::name_or_id, json::ArbiterRow, service_history::ServiceHistory,
+    Overview, Verdict, events::name_or_id, json::ArbiterRow, service_history::last_failover,
 };
 use prometheus_client::{
     collector::Collector,
@@ -34,9 +34,6 @@ pub(crate) struct Observed {
     pub(crate) overview: Overview,
     /// Whether `cman` or `cman_tool` is running, which a help text names.
     pub(crate) dialect: Dialect,
-    /// The nodes that still have to be fenced.
-    pub(crate) fencings: Vec<OpenFencing>,
-    pub(crate) messages: DaemonMetrics,
 }
 
 /// How the text declares a counter.
@@ -60,6 +57,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
         page.add_nodes(observed);
         page.add_services(&observed.overview, &verdict);
         page.add_copies(&observed.overview);
+        page.add_jobs(&observed.overview);
         page.add_network(observed);
         page.add_near_miss(&observed.overview);
         page.add_daemon(observed);
@@ -249,7 +247,7 @@ impl Page {
             samples(|node| node.last_fenced.as_ref().map(|fenced| timestamp_seconds(fenced.at))),
         );
 
-        let fencings = observed.fencings.iter().map(|open| {
+        let fencings = observed.overview.open_fencings.iter().map(|open| {
             let failed = open.state == FencingState::Failed || !open.problem.is_empty();
             (vec![("node", name_or_id(open.node, nodes))], f64::from(failed))
         });
@@ -258,7 +256,7 @@ impl Page {
     }
 
     fn add_services(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
-        let services = &overview.managed_services;
+        let services = &overview.services;
         let samples = |value: fn(&ServiceStatus) -> f64| {
             services
                 .iter()
@@ -288,9 +286,9 @@ impl Page {
             is_unhealthy,
         );
 
-        let failovers = ServiceHistory::all(overview).into_iter().filter_map(|history| {
-            let last = history.failovers(&overview.nodes).last()?;
-            Some((vec![("service", last.service)], timestamp_seconds(last.at)))
+        let failovers = services.iter().filter_map(|service| {
+            let at = last_failover(overview, &service.name)?.until?;
+            Some((vec![("service", service.name.clone())], timestamp_seconds(at)))
         });
         let help = "When a service last came back on another node after a failure";
         self.gauge("service_failover_timestamp_seconds", help, failovers);
@@ -312,7 +310,7 @@ impl Page {
     fn add_copies(&mut self, overview: &Overview) {
         let mut is_current = Vec::new();
         let mut synced = Vec::new();
-        for service in &overview.forecast.services {
+        for service in &overview.services {
             for copy in &service.copies {
                 let node = name_or_id(copy.node, &overview.nodes);
                 let labels = vec![("service", service.name.clone()), ("node", node)];
@@ -327,6 +325,23 @@ impl Page {
         self.gauge("service_copy_current", help, is_current);
         let help = "Part of a DRBD copy that is in sync, while it is being resynchronized";
         self.gauge("service_copy_synced_ratio", help, synced);
+    }
+
+    /// Adds the last run of each job that this node has seen end.
+    fn add_jobs(&mut self, overview: &Overview) {
+        let mut ends = BTreeMap::new();
+        let mut statuses = BTreeMap::new();
+        for message in &overview.events {
+            if let Event::Job(JobEvent { name, change: JobChange::Ended(status), .. }) =
+                &message.event
+            {
+                let labels = vec![("name", name.clone())];
+                ends.insert(labels.clone(), timestamp_seconds(message.at));
+                statuses.insert(labels, f64::from(*status));
+            }
+        }
+        self.gauge("job_end_timestamp_seconds", "When a run of a job last ended", ends);
+        self.gauge("job_exit_status", "The exit status of that run", statuses);
     }
 
     fn add_network(&mut self, observed: &Observed) {
@@ -384,7 +399,8 @@ impl Page {
     }
 
     fn add_daemon(&mut self, observed: &Observed) {
-        let Observed { messages, overview, .. } = observed;
+        let overview = &observed.overview;
+        let messages = overview.counters;
         for (name, help, value) in [
             ("messages_delivered", "Messages delivered in this view", messages.delivered),
             ("packets_sent", "Packets of messages sent in this view", messages.sent_packets),

@@ -20,5 +20,6 @@ pub(crate) mod long;
 pub(crate) mod metrics;
 pub(crate) mod node_table;
 pub(crate) mod why;
+pub(crate) mod why_job;
 pub(crate) mod why_outage;
 pub(crate) mod why_service;

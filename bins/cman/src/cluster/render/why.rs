@@ -29,6 +29,8 @@ const VIEW_SKEW_NS: u64 = 250_000_000;
 const INCIDENT_NS: u64 = 60 * 1_000_000_000;
 /// How many network problems are shown.
 const CAUSES_MAX: usize = 3;
+/// How many departures before the last one are shown.
+const EARLIER_MAX: usize = 3;
 
 const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what has happened in the \
                          rest of the cluster. Run this command on another node as well.";
@@ -79,6 +81,7 @@ impl Story<'_> {
             None => self.without_observer(),
         };
 
+        sentences.extend(self.departure().and_then(|last| self.earlier_departures(&last)));
         if !self.has_quorum {
             sentences.push(NO_QUORUM.to_owned());
         }
@@ -100,6 +103,30 @@ impl Story<'_> {
         // Take the first record that belongs to the latest incident. The local node's comes first.
         let last = departures.iter().map(|departure| departure.at).max()?;
         departures.into_iter().find(|departure| departure.at.saturating_add(INCIDENT_NS) >= last)
+    }
+
+    /// Lists the departures that the observer of the `last` one has recorded before it.
+    fn earlier_departures(&self, last: &Departure<'_>) -> Option<String> {
+        let mut clauses = Vec::new();
+        // An observer without quorum may itself have been the one that was cut off.
+        let mut had_quorum = false;
+        for message in last.before {
+            if let Event::Quorum(quorum) = &message.event {
+                had_quorum = quorum.quorate;
+            }
+            if let Some(event) = self.change(message)
+                && event.change == NodeChange::Left
+                && (had_quorum || !self.had_quorum(message.at))
+            {
+                clauses.push(format!("{} at {}", verb(event), time::local(message.at)));
+            }
+        }
+        let omitted = clauses.len().saturating_sub(EARLIER_MAX);
+        let latest: Vec<_> = clauses.into_iter().skip(omitted).rev().collect();
+        let more =
+            if omitted > 0 { format!("; `cman log` has {omitted} more") } else { String::new() };
+        let name = &self.node.name;
+        (!latest.is_empty()).then(|| format!("Earlier, {name} {}{more}.", latest.join(", and ")))
     }
 
     /// The event with which the observer saw the node come back.

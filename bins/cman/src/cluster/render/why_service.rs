@@ -1,12 +1,14 @@
 //! The text of `cman why SERVICE`, which explains where a service runs and how it got there.
 
-use cman_client::ipc::{NodeStatus, diagnosis::Diagnosis};
+use cman_client::ipc::ClusterState;
 use cman_overview::{
     events::one_line,
-    service_history::ServiceHistory,
+    history::name,
+    service_history::{ServiceHistory, last_failover},
     services::{ServiceRow, failed_starts},
     time,
 };
+use cman_types::Span;
 
 /// How many entries of the history are shown. Each is a period in which the service had one state.
 const PERIODS_MAX: usize = 20;
@@ -14,9 +16,8 @@ const PERIODS_MAX: usize = 20;
 /// Describes the present state of the service, which nodes could take it over, and its history.
 pub(crate) fn sentences(
     service: &ServiceRow,
-    diagnosis: &Diagnosis,
+    state: &ClusterState,
     history: &ServiceHistory,
-    nodes: &[NodeStatus],
 ) -> Vec<String> {
     let mut sentences = vec![format!("{}.", service.sentence())];
     // The service is on some node, so say which others could take it over, and why the rest cannot.
@@ -28,11 +29,19 @@ pub(crate) fn sentences(
         let obstacles = service.obstacles.iter();
         sentences.extend(obstacles.map(|obstacle| format!("It cannot run on {obstacle}.")));
     }
-    sentences.extend(failed_starts(&service.name, diagnosis));
+    sentences.extend(failed_starts(&service.name, &state.diagnosis));
     sentences.extend(service.copies_sentence());
-    if let Some(last) = history.failovers(nodes).last() {
-        let at = time::local(last.at);
-        sentences.push(format!("Its last failover was at {at}: {}.", last.describe()));
+    if let Some(last) = last_failover(state, &service.name)
+        && let (Some(until), Some(length), Some(to)) = (last.until, last.length(), last.next_node)
+    {
+        sentences.push(format!(
+            "Its last failover was at {}: {} moved from {} to {} after {}.",
+            time::local(until),
+            service.name,
+            last.node_name,
+            name(to, &state.nodes),
+            Span(length)
+        ));
     }
     let mut lines: Vec<_> = sentences.iter().map(|sentence| one_line(sentence)).collect();
 
@@ -50,11 +59,7 @@ pub(crate) fn sentences(
             1 => " (and once more after that)".to_owned(),
             count => format!(" (and {count} more times after that)"),
         };
-        lines.push(format!(
-            "  {}  {}{repeated}",
-            time::local(period.since),
-            period.describe(nodes)
-        ));
+        lines.push(format!("  {}  {}{repeated}", time::local(period.since), period.describe()));
     }
     lines
 }

@@ -42,10 +42,11 @@ const PROGRAMS: [&[&str]; 5] = [
     &["systemctl", "list-units", "--no-pager", "--all", "cman*"],
 ];
 const JOURNAL: &[&str] = &["journalctl", "--no-pager", "--lines=5000", "--unit=cman*"];
+const UNIT_JOURNAL: &[&str] = &["journalctl", "--no-pager", "--lines=1000", "_PID=1"];
 
 /// Returns all files and outputs as one text, each under a title. A part that is not available is
 /// replaced by its error. `censor` removes the secrets from the journal.
-pub(crate) fn facts(censor: impl Fn(&str) -> String) -> String {
+pub(crate) fn facts(units: &[String], censor: impl Fn(&str) -> String) -> String {
     let mut text = String::new();
     for path in FILES {
         push(&mut text, path, read(path));
@@ -55,6 +56,19 @@ pub(crate) fn facts(censor: impl Fn(&str) -> String) -> String {
     }
     let journal = run(JOURNAL).map(|journal| censor(&journal));
     push(&mut text, &format!("$ {}", JOURNAL.join(" ")), journal);
+
+    // Only what systemd says about these units is included. Their own output may contain anything,
+    // such as the statements of a database.
+    if !units.is_empty() {
+        let matches: Vec<_> = units.iter().map(|unit| format!("UNIT={unit}")).collect();
+        let command: Vec<_> =
+            UNIT_JOURNAL.iter().copied().chain(matches.iter().map(String::as_str)).collect();
+        push(
+            &mut text,
+            "systemd on the units of services",
+            run(&command).map(|journal| censor(&journal)),
+        );
+    }
     text
 }
 

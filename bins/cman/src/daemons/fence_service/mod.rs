@@ -133,7 +133,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
     /// Applies the configuration. An existing state machine is kept, so that the delays in
     /// progress continue.
     fn configure(&mut self, occasion: Occasion) {
-        let settings = cman_failover_plan::fence_settings(&self.jobs.parsed, self.jobs.own);
+        let settings = cman_verdict::failover::fence_settings(&self.jobs.parsed, self.jobs.own);
         match (settings, &mut self.automatic) {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,

@@ -8,6 +8,7 @@ use super::{
     CHECK_INTERVAL,
     proposal::{propose, refusal_text},
 };
+use crate::ticks::tick;
 use crate::{blocking::in_thread, configuration::parse_content, context::Context};
 use cman_edit::EditableFile;
 use cman_io::clock;
@@ -19,7 +20,7 @@ pub(crate) async fn run(context: Arc<Context>) {
     // This decides when it is the turn of this node to propose the end, and to try again.
     let mut end = MaintenanceEnd::default();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         if context.configuration.config().maintenance.is_none() {
             continue;
         }

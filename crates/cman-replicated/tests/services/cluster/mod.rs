@@ -523,6 +523,7 @@ impl Cluster {
                 Output::Remember { number, .. } => node.services.on_remembered(number),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
                 Output::LockConflict(conflict) => panic!("{conflict:?}"),
+                Output::Job(_) => {}
                 Output::Returned(report) => assert_eq!(report.conflicts, []),
                 Output::Resumed => panic!("these tests have no slow readers"),
                 Output::Spare { node: spared } => node.evicted.retain(|evicted| *evicted != spared),

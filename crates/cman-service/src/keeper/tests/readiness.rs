@@ -52,7 +52,7 @@ fn tolerant_holder(if_none_ready: IfNoneReady) -> Bench {
 fn runs_until_move(bench: &mut Bench, status: i32, runs_max: u64) -> Option<u64> {
     for run in 1..=runs_max {
         let mut actions = bench.wait_ms(CHECK_INTERVAL_MS);
-        actions.extend(bench.send(Input::ReadyChecked(of_status(status))));
+        actions.extend(bench.send(Input::ReadyChecked(of_status(status, ""))));
         actions.extend(bench.watch_peers(Some(Running), Standby::Available));
         if actions.contains(&RemoveAddress) {
             return Some(run);

@@ -33,7 +33,7 @@ fn run_checks_beside(
 ) -> Option<u64> {
     for second in 1..=duration.as_secs() {
         let mut actions = bench.wait_ms(1000);
-        actions.extend(bench.send(Input::Checked(of_status(status))));
+        actions.extend(bench.send(Input::Checked(of_status(status, ""))));
         if bench.service.needs_peers() {
             let peers = Peers { holder: Some(bench.state()), is_held_here: true, ..peers(standby) };
             actions.extend(bench.send(Input::Peers(peers)));
@@ -167,7 +167,7 @@ fn a_holder_waits_three_check_intervals_after_a_standby_returns() {
     // For a long time, the check fails and no other node could take over.
     for _ in 0..100 {
         bench.wait_ms(CHECK_INTERVAL_MS);
-        bench.send(Input::Checked(of_status(STATUS_FAILED)));
+        bench.send(Input::Checked(of_status(STATUS_FAILED, "")));
         bench.send(standby_is(Standby::Missing));
     }
 

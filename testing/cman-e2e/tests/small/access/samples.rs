@@ -75,11 +75,9 @@ fn exceptions() -> Result<Vec<(&'static str, Request)>> {
 fn general() -> Result<Vec<Request>> {
     let group = GroupName::new(b"chat")?;
     Ok(vec![
-        Request::Assessment,
+        Request::ClusterState { measures_paths: true },
         Request::ClearOverlap { name: "db".into() },
         Request::Configuration,
-        Request::DaemonMetrics,
-        Request::Diagnosis,
         Request::FenceForecasts { forecasts: Vec::new() },
         Request::GroupFlush,
         join("chat")?,
@@ -97,13 +95,10 @@ fn general() -> Result<Vec<Request>> {
         Request::NetworkPaths,
         Request::Nodes,
         Request::OutageReported { service: "db".into(), number: 1 },
-        Request::Outages,
         Request::PastEvents,
         Request::Recorder,
         Request::RedactedConfiguration,
-        Request::Releases,
         Request::RemoveSilent,
-        Request::Services,
         Request::Status,
         Request::Subscribe,
         Request::Version,

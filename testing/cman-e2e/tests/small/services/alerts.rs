@@ -188,7 +188,8 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
     alerted.cut_and_restore_all_power()?;
     let is_reported = |_: &_| {
         let run_dir = alerted.fixture.cluster.node(3)?.run_dir();
-        let outages = Connection::open(&run_dir, Socket::Admin, "test")?.outages()?;
+        let outages =
+            Connection::open(&run_dir, Socket::Admin, "test")?.cluster_state(false)?.outages;
         Ok(outages.iter().map(|outage| outage.is_reported).eq([true, false]))
     };
     alerted

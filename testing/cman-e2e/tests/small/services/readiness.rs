@@ -29,13 +29,13 @@ fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
     expect_words(&fixture.done(1, &add)?, &["Service web is running on n3."])?;
     expect_words(
         &fixture.cman(1, "service move web n1", EXIT_ERROR)?,
-        &["n1: not ready: status 1"],
+        &["n1: not ready: no *** (status 1)"],
     )?;
 
     // No node is ready, so the service stays where it is.
     fixture.ip(3, "link set lo alias broken")?;
-    fixture.wait_for_list(1, r#""reason":"not ready: status 1""#)?;
-    expect_words(&fixture.done(1, "why web")?, &["not ready: status 1"])?;
+    fixture.wait_for_list(1, r#""reason":"not ready: no *** (status 1)""#)?;
+    expect_words(&fixture.done(1, "why web")?, &["not ready: no *** (status 1)"])?;
     fixture.expect_on(3, V4)?;
 
     // When n3 dies, n1 takes over although it is not ready, until n3 is back and ready. n2 is

@@ -4,7 +4,8 @@
 use cman_client::ipc::{
     Event, EventMessage,
     event::{
-        ConfigEvent, LinkEvent, NearMissEvent, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent,
+        ConfigEvent, JobChange, LinkEvent, NearMissEvent, PortEvent, QuorumEvent, ShutdownEvent,
+        ViewEvent,
     },
 };
 use cman_overview::{history::Recorded, time};
@@ -38,6 +39,13 @@ enum Fields<'a> {
         planned: bool,
         unnoticed_ms: u64,
         text: &'a str,
+    },
+    Job {
+        name: &'a str,
+        node: u32,
+        token: u64,
+        change: &'a str,
+        status: Option<u8>,
     },
     Link(&'a LinkEvent),
     /// A pause or a network outage has used up more than half of what the cluster tolerates.
@@ -82,6 +90,13 @@ pub(crate) fn event(message: &EventMessage) -> EventJson<'_> {
             planned: event.is_planned,
             unnoticed_ms: event.unnoticed_ms,
             text: &event.cause,
+        },
+        Event::Job(event) => Fields::Job {
+            name: &event.name,
+            node: event.node.get(),
+            token: event.token,
+            change: event.change.name(),
+            status: if let JobChange::Ended(status) = event.change { Some(status) } else { None },
         },
         Event::Link(event) => Fields::Link(event),
         Event::NearMiss(event) => Fields::NearMiss(event),

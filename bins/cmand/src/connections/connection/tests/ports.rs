@@ -55,6 +55,7 @@ impl Alone {
                 | Output::Evict { .. }
                 | Output::Remember { .. }
                 | Output::Spare { .. }
+                | Output::Job(_)
                 | Output::LockConflict(_)
                 | Output::Returned(_)
                 | Output::Announced { .. }

@@ -12,7 +12,7 @@
 //! quorum, and in a *pair* (`Config::survivor_acts`) the survivor gets quorum only by fencing its
 //! partner. There the two times add up.
 
-use cman_config::{Config, FenceDevice, GUARD_AGENT, NodeConfig, Parsed, ServiceConfig};
+use cman_config::{Config, FenceDevice, Fencing, GUARD_AGENT, NodeConfig, ServiceConfig};
 use cman_quorum::{Guard, Timing};
 use cman_replicated::locks::{LockKind, StopTime, wait_after_loss};
 use core::time::Duration;
@@ -46,8 +46,7 @@ impl TakeoverTimes {
     /// `needs_witness` says whether the remaining nodes have quorum only with the vote of the
     /// witness, a tie-breaker on shared storage. Waiting for that vote lengthens the detection.
     #[must_use]
-    pub fn of(parsed: &Parsed, needs_witness: bool) -> Self {
-        let Parsed { config, fencing, .. } = parsed;
+    pub fn of(config: &Config, fencing: &Fencing, needs_witness: bool) -> Self {
         let timing = Timing::of(config.timeouts());
         let detection =
             if needs_witness { timing.view_by_witness(config.device_poll) } else { timing.token };
@@ -59,7 +58,7 @@ impl TakeoverTimes {
         let fencing_time = config
             .nodes
             .iter()
-            .filter_map(|node| first_method_time(parsed, node, guard_time))
+            .filter_map(|node| first_method_time(config, fencing, node, guard_time))
             .max();
         let until_fenced = fencing_time.unwrap_or_default();
         let until_services = if config.survivor_acts {
@@ -122,11 +121,11 @@ fn is_guard(device: &FenceDevice) -> bool {
 /// succeeded. Returns `None` if the node is not fenced automatically. `guard_time` is how long the
 /// guard needs, if there is one.
 fn first_method_time(
-    parsed: &Parsed,
+    config: &Config,
+    fencing: &Fencing,
     node: &NodeConfig,
     guard_time: Option<Duration>,
 ) -> Option<Duration> {
-    let Parsed { config, fencing, .. } = parsed;
     let after_loss = fencing.automatic?.after_loss;
     if after_loss == NEVER {
         return None;

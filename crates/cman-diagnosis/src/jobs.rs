@@ -1,0 +1,96 @@
+//! Follows the runs of *jobs*, the commands of `cman run`, and raises an alarm for a run that was
+//! lost (LK-21).
+//!
+//! cman does not repeat such a run, so the operator may have to. The alarm lasts until a later run
+//! has ended.
+
+use cman_config::Config;
+use cman_ipc::{
+    event::{JobChange, JobEvent},
+    problems::{Problem, ProblemCode},
+};
+use cman_types::NodeId;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// The alarm lasts at least long enough for an alert to report it. It also ends for a job that never
+/// runs again.
+const ALARM_TIME_MIN: Duration = Duration::from_secs(15);
+const ALARM_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Beyond this number of jobs, those whose last event is oldest are forgotten.
+const JOBS_MAX: usize = 1000;
+const ALARMS_MAX: usize = 16;
+
+/// The latest run of each job, by the name of the job. Times count from 1970.
+#[derive(Debug, Default)]
+pub struct JobLog(BTreeMap<String, Job>);
+
+#[derive(Debug)]
+struct Job {
+    last: JobEvent,
+    last_at: Duration,
+    loss: Option<Loss>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Loss {
+    node: NodeId,
+    at: Duration,
+    /// Whether a later run has ended.
+    is_superseded: bool,
+}
+
+impl JobLog {
+    /// Takes note of an event. Returns false if the run was already known to be over, as when a
+    /// node that was cut off returns, and reports the loss that the others have recorded.
+    pub fn record(&mut self, at: Duration, event: &JobEvent) -> bool {
+        let known = self.0.get(&event.name);
+        if let Some(Job { last, .. }) = known
+            && event.change == JobChange::Lost
+            && (event.token < last.token
+                || (event.token == last.token && last.change != JobChange::Started))
+        {
+            return false;
+        }
+
+        let earlier_loss = known.and_then(|job| job.loss);
+        let loss = match event.change {
+            JobChange::Lost => Some(Loss { node: event.node, at, is_superseded: false }),
+            JobChange::Ended(_) => earlier_loss.map(|loss| Loss { is_superseded: true, ..loss }),
+            JobChange::Started => earlier_loss,
+        };
+        self.0.insert(event.name.clone(), Job { last: event.clone(), last_at: at, loss });
+        if self.0.len() > JOBS_MAX
+            && let Some(oldest) = self.0.values().min_by_key(|job| job.last_at)
+        {
+            self.0.remove(&oldest.last.name.clone());
+        }
+        true
+    }
+
+    /// The losses of the runs on `node` that have started, and not ended.
+    #[must_use]
+    pub fn unfinished_on(&self, node: NodeId) -> Vec<JobEvent> {
+        let runs = self.0.values().map(|job| &job.last);
+        let unfinished = runs.filter(|run| run.node == node && run.change == JobChange::Started);
+        unfinished.map(|run| JobEvent { change: JobChange::Lost, ..run.clone() }).collect()
+    }
+
+    #[must_use]
+    pub fn alarms(&self, now: Duration, config: &Config) -> Vec<Problem> {
+        let alarm = |(name, job): (&String, &Job)| {
+            let loss = job.loss?;
+            let lifetime = if loss.is_superseded { ALARM_TIME_MIN } else { ALARM_TIME_MAX };
+            if now.saturating_sub(loss.at) >= lifetime {
+                return None;
+            }
+            let text = format!(
+                "a run of job {name} on {} was lost, and cman does not repeat it",
+                config.node_name(loss.node)
+            );
+            let problem = Problem::new(ProblemCode::JobLost, text).on(loss.node).of_service(name);
+            Some(problem.advising("; see", format!("cman why {name}")))
+        };
+        self.0.iter().filter_map(alarm).take(ALARMS_MAX).collect()
+    }
+}
