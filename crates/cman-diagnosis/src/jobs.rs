@@ -13,8 +13,8 @@ use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The alarm lasts at least long enough for an alert to report it. It also ends for a job that never
-/// runs again.
+/// The alarm lasts at least long enough for an alert to report it. It also ends for a job that
+/// never runs again.
 const ALARM_TIME_MIN: Duration = Duration::from_secs(15);
 const ALARM_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Beyond this number of jobs, those whose last event is oldest are forgotten.

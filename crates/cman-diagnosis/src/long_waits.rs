@@ -136,8 +136,8 @@ impl LongWaits {
         self.members.values().map(|waits| waits.removal_in).max().unwrap_or_default()
     }
 
-    /// The members that are silent, but cannot be removed yet. Only the coordinator, the node that leads the members, observes all of them. So the
-    /// reports of all members are combined.
+    /// The members that are silent, but cannot be removed yet. Only the coordinator, the node that
+    /// leads the members, observes all of them. So the reports of all members are combined.
     pub(super) fn silent_members(&self) -> NodeSet {
         let reported = self.members.values().flat_map(|waits| waits.late.iter());
         reported.filter(|node| *node != self.own).collect()

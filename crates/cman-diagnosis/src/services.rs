@@ -14,8 +14,8 @@ use cman_service::{
 use std::collections::BTreeSet;
 
 impl Observations<'_> {
-    /// What `cman status` shows about each service, in the order of the configuration. Services that
-    /// have been removed come last, for as long as a node holds them.
+    /// What `cman status` shows about each service, in the order of the configuration. Services
+    /// that have been removed come last, for as long as a node holds them.
     #[must_use]
     pub fn services(&self) -> Vec<ServiceStatus> {
         let Self { config, fencing, status, locks, .. } = *self;

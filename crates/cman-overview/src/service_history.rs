@@ -1,8 +1,8 @@
 //! The history of a service: where it ran, and each outage with its length and its cause.
 //!
-//! A history is a sequence of [`Period`]s. It follows from the cluster's *records of outages*, which
-//! are the same on all nodes. Only the run before the first outage has to be taken from this node's
-//! events. Times are in nanoseconds since 1970.
+//! A history is a sequence of [`Period`]s. It follows from the cluster's *records of outages*,
+//! which are the same on all nodes. Only the run before the first outage has to be taken from this
+//! node's events. Times are in nanoseconds since 1970.
 
 #[cfg(test)]
 mod tests;

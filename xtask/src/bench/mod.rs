@@ -4,14 +4,15 @@
 //! - `bench library` compares cman's `libcpg` with its Rust client.
 //! - `bench locks` compares services and locks with keepalived and etcd.
 //! - `bench database` compares the outages of PostgreSQL with those under Pacemaker.
+//! - `bench commands` compares the time of commands, and the cost of an idle node, with Pacemaker.
 //!
 //! Each cluster runs in a *lab*: a set of network namespaces on this machine, one for each node.
 //! The labs are removed at the end, also after Ctrl-C.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`library`], [`locks`], [`database`] | the benchmarks of these names |
-//! | [`table`] | the output of `bench locks` and `bench database` |
+//! | [`library`], [`locks`], [`database`], [`commands`] | the benchmarks of these names |
+//! | [`table`] | the tables that the last three of them print |
 //! | [`programs`] | building the programs |
 //! | [`machine`] | the machine of the measurement, and its other load |
 //!
@@ -33,6 +34,7 @@
 //! | [`wire`] | the network without any cluster |
 
 mod cman;
+mod commands;
 mod corosync;
 mod cost;
 mod database;
@@ -72,6 +74,8 @@ enum What {
     Locks(locks::Plan),
     /// Measure the outages that a client of PostgreSQL sees, beside Pacemaker on corosync
     Database(database::Plan),
+    /// Measure the time of commands and the cost of an idle node, beside Pacemaker on corosync
+    Commands,
 }
 
 /// Measures and prints.
@@ -100,6 +104,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             library::measure(plan, &build_programs()?, &machine::Machine::now(), &interrupt)
         }
         What::Database(plan) => database::measure(plan, &interrupt),
+        What::Commands => commands::measure(&interrupt),
         What::Locks(plan) => locks::measure(plan, &interrupt),
     }
 }

@@ -70,8 +70,8 @@ pub(super) struct Follower {
     orders: VecDeque<(u64, Order)>,
     /// The services that are waiting to be observed, by their slots.
     due: VecDeque<u64>,
-    /// The services whose units a reload of systemd may have changed. Reading hundreds of them takes
-    /// seconds, so that is done only while nothing else is due.
+    /// The services whose units a reload of systemd may have changed. Reading hundreds of them
+    /// takes seconds, so that is done only while nothing else is due.
     reloaded: Vec<u64>,
     /// The unanswered questions of `cman` commands, each with the channel for its reply.
     questions: Vec<(Subject, Sender<Vec<Line>>)>,
@@ -308,8 +308,8 @@ impl Follower {
         self.invalidate(|_| true);
     }
 
-    /// After a reload, the services that have no complete answer yet are read again at once, and the
-    /// others in the background.
+    /// After a reload, the services that have no complete answer yet are read again at once, and
+    /// the others in the background.
     fn on_reloaded(&mut self) {
         self.boot = None;
         self.definitions.clear();
@@ -743,8 +743,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Puts these services at the front of the queue. A reload causes a signal for every unit, and a
-    /// crash right after it must not wait for all of those.
+    /// Puts these services at the front of the queue. A reload causes a signal for every unit, and
+    /// a crash right after it must not wait for all of those.
     fn observe_next(&mut self, is_affected: impl Fn(&TrackedService) -> bool) {
         for service in self.services.iter().filter(|service| is_affected(service)) {
             self.due.retain(|other| *other != service.watch.slot);

@@ -128,8 +128,9 @@ impl<'a> Services<'a> {
         Ok(answer)
     }
 
-    /// The answer if another command has removed the service, as when a playbook runs the removal on
-    /// all nodes. A name that the cluster has not known is still an error, because it may be a typo.
+    /// The answer if another command has removed the service, as when a playbook runs the removal
+    /// on all nodes. A name that the cluster has not known is still an error, because it may be a
+    /// typo.
     fn already_removed(&self, name: &str, before: Option<&Config>) -> Option<Answer> {
         let mut daemon = self.common.connect_admin().ok()?;
         let state = daemon.cluster_state(false).ok()?;

@@ -8,6 +8,7 @@ use crate::{
     replies::{AT, alone, daemon, events, healthy, id, joining, no_device, nodes, troubled},
     support::{Machine, assert_text, reply, terminal},
 };
+use cman_client::fake_daemon::{cluster_state, state_reply};
 use cman_client::ipc::{
     ClassicRequest, Message, Reply, Request, StatusReply,
     classic::{DeviceStatus, FenceStatus},
@@ -515,12 +516,12 @@ fn a_closed_output_ends_the_tool_before_the_next_event() {
 fn daemon_without_absent_nodes(
     status: StatusReply,
 ) -> impl Fn(Request) -> Vec<Message> + Send + Sync {
-    let other = daemon(status);
+    let other = daemon(status.clone());
     move |request| match request {
-        Request::Nodes => {
-            let mut nodes = nodes();
-            nodes.nodes.retain(|node| node.state == NodeState::Member);
-            reply(Reply::Nodes(nodes))
+        Request::ClusterState { .. } => {
+            let mut nodes = nodes().nodes;
+            nodes.retain(|node| node.state == NodeState::Member);
+            state_reply(&cluster_state(status.clone(), nodes))
         }
         request => other(request),
     }

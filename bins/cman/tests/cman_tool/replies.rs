@@ -223,10 +223,8 @@ pub(crate) fn daemon(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + 
                 Reply::Configuration(FileChunk { bytes, last: true })
             }
             Request::ClusterState { .. } => {
-                return fake_daemon::state_reply(&fake_daemon::cluster_state(
-                    status.clone(),
-                    nodes().nodes,
-                ));
+                let state = fake_daemon::cluster_state(status.clone(), nodes().nodes);
+                return [events(), fake_daemon::state_reply(&state)].concat();
             }
             Request::NetworkPaths => Reply::NetworkPaths(Default::default()),
             Request::Classic(ClassicRequest::FenceOpen) => Reply::FenceOpen(Vec::new()),

@@ -72,6 +72,7 @@ fn a_report_has_everything_and_no_secret() {
     assert_eq!(
         names,
         [
+            "cluster-log.txt",
             "cluster.conf",
             "events.jsonl",
             "events.txt",
@@ -83,6 +84,7 @@ fn a_report_has_everything_and_no_secret() {
             "status.txt",
             "system.txt",
             "version.json",
+            "why.txt",
         ]
     );
 

@@ -1,5 +1,5 @@
-//! Records the runs of *jobs*, the commands of `cman run`, as events, and decides when a run is lost
-//! (LK-21).
+//! Records the runs of *jobs*, the commands of `cman run`, as events, and decides when a run is
+//! lost (LK-21).
 //!
 //! Every member sees each run begin and end in the table of locks. If the node of a run leaves the
 //! members, only the side with quorum knows that the run cannot go on.

@@ -29,8 +29,8 @@ use tokio::{
 
 /// How long the other members have to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// After a request, the next one waits for as long as that has taken, but no longer than this. So no
-/// client can keep the other members busy.
+/// After a request, the next one waits for as long as that has taken, but no longer than this. So
+/// no client can keep the other members busy.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The limit for all answers together. Each member keeps its recent inputs in a buffer for
 /// diagnosis, the flight recorder. The answers end up there too, and must not displace more than

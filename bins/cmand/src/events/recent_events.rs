@@ -6,7 +6,8 @@ use cman_ipc::{Event, event::JobChange};
 use std::collections::{BTreeMap, VecDeque};
 
 const EVENTS_MAX: usize = 1000;
-/// The starts and ends of jobs have this much room of their own, so that they displace nothing else.
+/// The starts and ends of jobs have this much room of their own, so that they displace nothing
+/// else.
 const RUN_EVENTS_MAX: usize = 400;
 /// The limit for all events together. The daemon's memory is locked in RAM, and an event that lists
 /// a thousand members is long.
@@ -16,8 +17,8 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Cluster,
-    /// A service or a job has changed or failed. One that keeps failing must not displace the events
-    /// about fencing, so these get at most half of a full history.
+    /// A service or a job has changed or failed. One that keeps failing must not displace the
+    /// events about fencing, so these get at most half of a full history.
     Work,
     /// The job with this name has started or ended.
     Run(String),

@@ -354,8 +354,8 @@ impl Service {
         Some(self.addresses.as_ref()?.next_announcement())
     }
 
-    /// Whether the service neither runs here nor is about to, so that nothing that it may be waiting
-    /// for is urgent.
+    /// Whether the service neither runs here nor is about to, so that nothing that it may be
+    /// waiting for is urgent.
     pub fn is_at_rest(&self) -> bool {
         let is_waiting = match self.request {
             RequestState::Waiting { .. } => true,

@@ -176,7 +176,10 @@ fn a_service_is_not_running_on_a_member_that_is_being_removed() {
     let standby = candidate(1, Hindrance::Held(node(3)));
     let locks = [holding(3, TOKEN, HolderState::Running), standby];
     let (status, outlook) = during_failover(&locks, Some(3), None);
-    assert_eq!((status.state, status.node, outlook), (ServiceState::Waiting, None, Outlook::Ends));
+    assert_eq!(
+        (status.state, status.node, outlook),
+        (ServiceState::Interrupted, None, Outlook::Ends)
+    );
     // Without the standby, no node is going to take over.
     assert_eq!(during_failover(&locks[..1], Some(3), None).1, Outlook::NeedsAttention);
 }
@@ -289,7 +292,9 @@ fn dependable(locks: &[ListedLock]) -> Vec<u32> {
         is_pinned: false,
         has_replicas: false,
     };
-    narrow_places(&mut places, &config().services[0], locks, |_| true);
+    let mut locks = locks.to_vec();
+    locks.sort_by_key(|request| request.terms.name.clone());
+    narrow_places(&mut places, &config().services[0], &locks, |_| true);
     places.candidates.into_iter().map(NodeId::get).collect()
 }
 

@@ -1,5 +1,6 @@
 //! `cman why`, which explains why a node last left the cluster, why a service is in its present
-//! state, or what has become of the runs of a job. This module collects the facts from the daemon, and `render` turns them into sentences.
+//! state, or what has become of the runs of a job. This module collects the facts from the daemon,
+//! and `render` turns them into sentences.
 
 use super::{kill, log::connect};
 use crate::{

@@ -124,7 +124,7 @@ fn joins_and_losses_are_reported_with_their_reason() {
         .map(|(event, seconds)| described(&record(&mut log, seconds, &event)));
     assert_eq!(described[0], ["view 5", "node 2 member joined joined: seen"]);
     assert_eq!(described[1], ["view 6", "node 2 dead left silent: seen"]);
-    let away = "node 2 member returned merged: seen; it was away for 65 s";
+    let away = "node 2 member returned merged: seen";
     assert_eq!(described[2], ["view 7", away]);
     assert_eq!(described[3], ["view 8", "node 2 member returned restarted: seen"]);
     let together = format!("node 2 member returned parted: {REUNITED}");

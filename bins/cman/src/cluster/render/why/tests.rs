@@ -148,6 +148,7 @@ fn the_last_departure_is_explained_with_its_cause_and_its_consequences() {
         "n1 lost its quorum at 1 of 3 votes.",
         "At n1 could not fence n3.",
         "n3 has not returned: it joined\\u{1b} too often.",
+        "Earlier, n3 left the cluster at",
     ];
     assert_eq!(explain_dead(events), expected);
 }
