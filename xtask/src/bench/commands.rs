@@ -17,7 +17,7 @@ use cman_e2e::{
         database::{Database, WAIT_MAX},
     },
 };
-use cman_lab::Lab;
+use cman_lab::lab::Lab;
 use std::{collections::BTreeMap, path::Path};
 
 /// The shell functions that take the measurements.
