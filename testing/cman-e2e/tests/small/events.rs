@@ -72,13 +72,13 @@ fn loss_and_return_of_a_node_are_reported_with_the_reason() -> Result<()> {
         let returned = json!({ "node": victim, "state": "member", "change": "returned" });
         wait_once(&watched, stayer, since, "node", &returned)?;
 
-        // The new view is reported first, and the last event of the node says how long it was away.
+        // The new view is reported first. Nobody knows for how long a silent node was away.
         let all = watched.watch.events(stayer)?;
         let recent: Vec<_> = all.iter().filter(|event| event.monotonic_ns >= since).collect();
         ensure!(recent.first().is_some_and(|first| first.event == "view"), "first came {recent:?}");
         let returned = recent.iter().rev().find(|event| event.event == "node");
         let text = returned.map(|event| event.fields["text"].to_string()).unwrap_or_default();
-        expect_words(&text, &["it was away for"])?;
+        ensure!(!text.contains("away for"), "{text}");
     }
     Ok(())
 }

@@ -148,7 +148,7 @@ fn test_node_with_local_data(pair: &SharedDiskPair) -> Result<()> {
     set("data_directory /var/lib/postgresql/17/main")?;
     end_back_off()?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
-    expect_words(&failed, &["stopped at the move to n2", "a fault of this node"])?;
+    expect_words(&failed, &["stopped at the move to n2", "status 198"])?;
     pair.run(2, "journalctl -u cman-services | grep 'is not on a disk of the service'")?;
 
     // A check that does not look at the data passes, but the test still warns.

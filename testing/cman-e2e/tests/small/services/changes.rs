@@ -129,8 +129,8 @@ fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
     for (option, why) in [
         ("--check curll~localhost", "curll: command not found"),
         ("--check test~'a", "syntax error"),
-        ("--check ip~link|grpe~eth0", "fails on n1, where web runs (status 127"),
-        ("--check echo~$CMAN_ADDRESS~>&2;false", "(status 1: 10.77.0.200)"),
+        ("--check ip~link|grpe~eth0", "grpe: not found (status 127)"),
+        ("--check echo~$CMAN_ADDRESS~>&2;false", "where web runs (10.77.0.200 (status 1))"),
         ("--check-port 81", "nothing listens on 10.77.0.200:81"),
     ] {
         let refused = fixture.cman(2, &format!("service set web {option}"), EXIT_ERROR)?;

@@ -97,7 +97,7 @@ fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
 
     // n3 was the last standby, and now loses its keeper.
     fixture.keepers.pop();
-    fixture.wait_for_list(3, r#""standby":[]"#)?;
+    fixture.wait_for_list(3, "cman-services.service is not running there")?;
     let words = ["DEGRADED", "A failure of n1 stops web.", "`cman node resume n2`"];
     expect_words(&fixture.done(3, "status")?, &words)?;
     expect_words(&fixture.cman(3, "check", EXIT_WARNING)?, &["no more node may fail"])?;
