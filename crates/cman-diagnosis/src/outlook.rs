@@ -88,8 +88,13 @@ pub(crate) fn takeover(
         return Outlook::Ends;
     }
     // The planned time counts from the failure, and so includes the whole token timeout.
-    let planned = TakeoverTimes::of(config, fencing, needs_arbiter).of_service(config, service);
-    countdown(removal_in + planned.saturating_sub(status.timing.token))
+    let times = TakeoverTimes::of(config, fencing, needs_arbiter);
+    let planned = times.of_service(config, service);
+    // Some watchdogs need longer than the configuration says, which only their guards know.
+    let nodes = status.nodes.iter().filter(|node| needs_fencing && silent.contains(node.id));
+    let promised_ms = nodes.filter_map(|node| guard_ms(node, config)).max().unwrap_or(0);
+    let promised = times.detection + Duration::from_millis(promised_ms.into());
+    countdown(removal_in + planned.max(promised).saturating_sub(status.timing.token))
 }
 
 /// Turns the rest of a wait into an outlook. It adds 2 %, because another node may be measuring the

@@ -76,8 +76,15 @@ pub(crate) fn run(
     let farthest = if question.is_none() { Farthest::of(&cluster.paths()) } else { None };
 
     let answer = if json {
-        let json =
-            as_json(file.name(), &parsed, &electorate, &redundancy, question.as_ref(), farthest);
+        let json = as_json(
+            file.name(),
+            &parsed,
+            &configured,
+            &electorate,
+            &redundancy,
+            question.as_ref(),
+            farthest,
+        );
         Answer::new("", json)
     } else if let Some(question) = &question {
         Answer::text(question.text(config, &electorate))
@@ -248,6 +255,7 @@ struct PartJson {
 fn as_json(
     file: &str,
     parsed: &Parsed,
+    configured: &Parsed,
     electorate: &Electorate,
     redundancy: &Redundancy,
     question: Option<&Question>,
@@ -290,7 +298,7 @@ fn as_json(
         round_trip_us: farthest.map(|farthest| farthest.round_trip.as_micros()),
         round_trip_max_us: Timing::new(config.token).round_trip_max().as_micros(),
         witness: config.voting_witness().map(|witness| witness.location.to_string()),
-        fencing: explain_fencing::as_json(parsed),
+        fencing: explain_fencing::as_json(parsed, configured),
         survives: question.map(Question::survives),
         parts: parts.collect(),
     }
@@ -327,7 +335,7 @@ mod tests {
 
         let args = Explain { file: None, without: vec![node.to_owned()], split: None };
         let question = Question::new(parsed, &args, electorate, redundancy).unwrap().unwrap();
-        let json = as_json("", parsed, electorate, redundancy, Some(&question), None);
+        let json = as_json("", parsed, parsed, electorate, redundancy, Some(&question), None);
         let answer = question.text(&parsed.config, electorate);
         (
             summary(parsed, parsed, &NodeSet::new(), electorate, redundancy) + &answer,

@@ -196,8 +196,9 @@ pub(super) struct FencingJson {
     outage_without_reset_ms: Option<u128>,
 }
 
-pub(super) fn as_json(parsed: &Parsed) -> FencingJson {
-    let config = &parsed.config;
+/// `parsed` has the guard as it counts for fencing. It gives up by its `configured` times, however.
+pub(super) fn as_json(parsed: &Parsed, configured: &Parsed) -> FencingJson {
+    let config = &configured.config;
     let outage = config.guard.as_ref().map(|guard| longest_outage_without_reset(config, guard));
     FencingJson {
         survivor: FenceRace::of(parsed).map(|race| race.winner.id.get()),

@@ -448,7 +448,7 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
     // The holder keeps the lock for a while, which would hide a second run.
     reader.machines.repeat(1, "! cman lock list | grep backup", 2 * TIMEOUT)?;
     reader.machines.boot(&[3])?;
-    let after_boot = "cman start --quorum; sleep 3; systemctl is-active backup.timer; cman log";
+    let after_boot = "cman wait --quorum; sleep 3; systemctl is-active backup.timer; cman log";
     let log = reader.machines.run(3, after_boot)?;
     ensure!(log.matches("job backup started").count() == 1, "{log}");
     Ok(())

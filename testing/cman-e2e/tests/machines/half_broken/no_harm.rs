@@ -75,7 +75,7 @@ fn recover_slowly(pair: &SharedDiskPair, length: Duration) -> Result<()> {
     expect_no_stop(pair, || {
         pair.run(1, CRASH_WITH_LONG_RECOVERY)?;
         sleep(length);
-        expect_alarm(pair, "busy or recovering")?;
+        expect_alarm(pair, "(status 199)")?;
 
         // A change of the settings does not interrupt the recovery either.
         pair.run(1, "cman service set db --check-grace 1h --timeout 20")?;

@@ -12,6 +12,8 @@ use cman_e2e::{
     web_page::WebPage,
 };
 use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
     process::{Child, Stdio},
     thread::sleep,
     time::Duration,
@@ -19,6 +21,11 @@ use std::{
 
 const PHONE_WIDTH: u32 = 360;
 const DESKTOP_WIDTH: u32 = 1200;
+/// A fence agent that finds every node running.
+const AGENT: &str = r#"#!/bin/sh
+test "$2" = metadata || exec cat >/dev/null
+echo '<resource-agent name="fence_test"><actions><action name="status"/></actions></resource-agent>'
+"#;
 const TEXT: &str = "document.body.innerText";
 /// The page asks for new data several times in this time.
 const SEVERAL_UPDATES: Duration = Duration::from_secs(3);
@@ -68,12 +75,30 @@ impl Drop for Visited {
 fn the_page_follows_a_failover_a_loss_of_quorum_and_the_end_of_the_daemon() -> Result<()> {
     let mut visited = Visited::new()?;
     visited.cman(&["config", "tolerate", "5s"])?;
+    // No program fences in this cluster, so the failover of `db` keeps waiting.
+    let agent = visited.cluster.lab().directory().join("fence_test");
+    fs::write(&agent, AGENT)?;
+    fs::set_permissions(&agent, fs::Permissions::from_mode(0o755))?;
+    for node in ["n2", "n3"] {
+        visited.cman(&["--yes", "fence", "add", node, &agent.to_string_lossy()])?;
+    }
+    visited.cman(&[
+        "service",
+        "add",
+        "db",
+        "--address",
+        "10.77.0.201",
+        "--nodes",
+        "n2,n3",
+        "--fencing",
+        "on",
+    ])?;
     let mut browser = Chromium::open(&visited.page.url(), DESKTOP_WIDTH, "")?;
     browser.wait_for(TEXT, &["HEALTHY", "as n1 sees it"])?;
 
     visited.cluster.lab_mut().partition(&[&[2], &[1, 3]])?;
     browser.wait_for(TEXT, &["SERVICE DOWN", "interrupted", "left"])?;
-    browser.wait_for(TEXT, &["n2 is down", "n2 stopped responding"])?;
+    browser.wait_for(TEXT, &["n2 is down", "n2 stopped responding", "n2 must be fenced first"])?;
 
     visited.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     browser.wait_for(TEXT, &["NO QUORUM", "unreachable"])?;
@@ -117,7 +142,7 @@ fn the_page_is_usable_on_a_phone_with_a_slow_clock() -> Result<()> {
     let failing = visited.cluster.lab().directory().join("failing");
     let check = format!("! test -e {} || ! echo {} >&2", failing.display(), "x".repeat(150));
     visited.cman(&["service", "set", "web", "--check", &check])?;
-    std::fs::write(failing, "")?;
+    fs::write(failing, "")?;
     browser.wait_for(TEXT, &["xxxxxxxx"])?;
     let overflow = browser.evaluate("document.documentElement.scrollWidth - innerWidth <= 0")?;
     ensure!(overflow == "true", "the page is wider than the screen");
