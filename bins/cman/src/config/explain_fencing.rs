@@ -243,7 +243,7 @@ mod tests {
             [([0, 0], 1, 11_800), ([0, 5], 2, 6_800), ([0, 10], 2, 11_800), ([3, 3], 1, 14_800)]
         {
             let parsed = parse(r#"<cman two_node="1" expected_votes="1"/>"#, "fence_x", &delays);
-            let json = as_json(&parsed);
+            let json = as_json(&parsed, &parsed);
             assert_eq!((json.survivor, json.takeover_ms), (Some(survivor), Some(takeover_ms)));
             assert_eq!(
                 Electorate::new(&parsed, None).losses_survived(Survival::Continues),

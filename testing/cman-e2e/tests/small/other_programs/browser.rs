@@ -75,30 +75,19 @@ impl Drop for Visited {
 fn the_page_follows_a_failover_a_loss_of_quorum_and_the_end_of_the_daemon() -> Result<()> {
     let mut visited = Visited::new()?;
     visited.cman(&["config", "tolerate", "5s"])?;
-    // No program fences in this cluster, so the failover of `db` keeps waiting.
+    // No program fences in this cluster, so the fencing of n2 stays open.
     let agent = visited.cluster.lab().directory().join("fence_test");
     fs::write(&agent, AGENT)?;
     fs::set_permissions(&agent, fs::Permissions::from_mode(0o755))?;
     for node in ["n2", "n3"] {
         visited.cman(&["--yes", "fence", "add", node, &agent.to_string_lossy()])?;
     }
-    visited.cman(&[
-        "service",
-        "add",
-        "db",
-        "--address",
-        "10.77.0.201",
-        "--nodes",
-        "n2,n3",
-        "--fencing",
-        "on",
-    ])?;
     let mut browser = Chromium::open(&visited.page.url(), DESKTOP_WIDTH, "")?;
     browser.wait_for(TEXT, &["HEALTHY", "as n1 sees it"])?;
 
     visited.cluster.lab_mut().partition(&[&[2], &[1, 3]])?;
     browser.wait_for(TEXT, &["SERVICE DOWN", "interrupted", "left"])?;
-    browser.wait_for(TEXT, &["n2 is down", "n2 stopped responding", "n2 must be fenced first"])?;
+    browser.wait_for(TEXT, &["n2 is down", "n2 stopped responding", "not fenced"])?;
 
     visited.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     browser.wait_for(TEXT, &["NO QUORUM", "unreachable"])?;
