@@ -83,7 +83,8 @@ pub(crate) fn takeover(
     // The witness, too, takes longer than planned if the members have already depended on it.
     let needs_arbiter = votes < status.needed;
     let members = status.nodes.iter().filter(|node| node.member.is_some());
-    let had_majority = members.map(|node| node.votes).sum::<u32>() >= status.needed;
+    let all_votes: u32 = status.nodes.iter().map(|node| node.votes).sum();
+    let had_majority = 2 * members.map(|node| node.votes).sum::<u32>() > all_votes;
     let has_fence_device = |node| fencing.devices(node).any(|device| device.agent() != GUARD_AGENT);
     if (needs_fencing && silent.iter().any(has_fence_device))
         || (needs_arbiter && (config.voting_witness().is_none() || !had_majority))

@@ -316,11 +316,14 @@ impl Follower {
         self.are_files_due = true;
         self.reloaded = self.services.iter().map(|service| service.watch.slot).collect();
 
-        let subjects = self.questions.iter().map(|(subject, _)| subject.clone());
-        let subjects: Vec<_> = subjects.collect();
+        let mut asked_units = BTreeSet::new();
+        for (subject, _) in &self.questions {
+            if let Subject::Unit(unit) = subject {
+                asked_units.insert(unit.clone());
+            }
+        }
         self.invalidate(|service| {
-            let is_asked = |subject: &Subject| matches!(subject, Subject::Unit(unit) if *unit == service.watch.unit);
-            service.last.obstacle.is_some() || subjects.iter().any(is_asked)
+            service.last.obstacle.is_some() || asked_units.contains(&service.watch.unit)
         });
     }
 

@@ -73,8 +73,8 @@ pub(crate) fn sentences(
     let shown: Vec<_> = runs.values().enumerate().filter(is_shown).map(|(_, run)| run).collect();
     if shown.iter().any(|run| run.last_change == JobChange::Lost) {
         lines.push(
-            "A run is lost if its node fails or leaves, or if `cman run` is killed. Its work may be \
-             incomplete, and cman does not repeat it."
+            "A run is lost if its node fails or leaves, or if `cman run` is killed. Its work may \
+             be incomplete, and cman does not repeat it."
                 .to_owned(),
         );
     }

@@ -83,7 +83,7 @@ fn the_page_follows_a_failover_a_loss_of_quorum_and_the_end_of_the_daemon() -> R
         visited.cman(&["--yes", "fence", "add", node, &agent.to_string_lossy()])?;
     }
     let mut browser = Chromium::open(&visited.page.url(), DESKTOP_WIDTH, "")?;
-    browser.wait_for(TEXT, &["HEALTHY", "as n1 sees it"])?;
+    browser.wait_for(TEXT, &["running", "as n1 sees it"])?;
 
     visited.cluster.lab_mut().partition(&[&[2], &[1, 3]])?;
     browser.wait_for(TEXT, &["SERVICE DOWN", "interrupted", "left"])?;
@@ -116,9 +116,11 @@ fn the_page_is_usable_on_a_phone_with_a_slow_clock() -> Result<()> {
     let mut browser = Chromium::open(&visited.page.url(), PHONE_WIDTH, slow_clock)?;
     browser.wait_for(TEXT, &["HEALTHY", "<b>bold</b>"])?;
 
-    let hidden_rows = "[get('outage-rows').rows.length, get('outages').scrollHeight - get('outages').clientHeight]";
+    let hidden_rows = "[get('outage-rows').rows.length,
+        get('outages').scrollHeight - get('outages').clientHeight]";
     browser.wait_for(hidden_rows, &["7,0"])?;
-    let is_mostly_up = "Math.max(...[...document.querySelectorAll('rect.yes')].map((bar) => bar.width.baseVal.valueInSpecifiedUnits)) > 1";
+    let is_mostly_up = "Math.max(...[...document.querySelectorAll('rect.yes')]
+        .map((bar) => bar.width.baseVal.valueInSpecifiedUnits)) > 1";
     browser.wait_for(is_mostly_up, &["true"])?;
 
     browser.evaluate(

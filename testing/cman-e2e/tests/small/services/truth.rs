@@ -114,6 +114,7 @@ fn replicas_are_no_fault_and_leave_the_reserve_alone() -> Result<()> {
     Ok(())
 }
 
+/// The other members record the run, and its loss (LK-21).
 #[test]
 fn a_job_leaves_a_trace_even_if_its_node_dies() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
