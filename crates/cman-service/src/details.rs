@@ -81,7 +81,7 @@ impl Details {
         if *self == Self::new(&self.service) {
             return None;
         }
-        Some(self.to_message(LockName::new(&Self::lock_name(&self.service)).ok()?))
+        Some(self.to_message(LockName::new(Self::lock_name(&self.service)).ok()?))
     }
 
     fn lock_name(service: &str) -> String {

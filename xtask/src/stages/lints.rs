@@ -37,6 +37,7 @@ fn scripts(runner: &mut Runner) -> Result<()> {
         file.starts_with("packaging")
             && fs::read(root.join(file)).is_ok_and(|content| content.starts_with(b"#!"))
     });
+    files.push("xtask/src/bench/commands.sh".into());
     let mut shellcheck = system_command("shellcheck");
     shellcheck.current_dir(root).args(["--external-sources", "--check-sourced"]).args(files);
     runner.command("scripts of the packages", Counting::One, shellcheck)
