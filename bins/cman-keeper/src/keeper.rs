@@ -263,8 +263,7 @@ impl Keeper {
             let services = self.slots.iter().map(|slot| &slot.service);
             self.timer.set(now + self.reconciler.longest_pause(services, lease_left));
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
-            let is_standby = self.slots.iter().all(|slot| slot.service.is_at_rest())
-                && self.reconciler.next_sweep().is_none();
+            let is_standby = self.slots.iter().all(|slot| slot.service.is_at_rest());
             let tick = if is_standby { STANDBY_TICK } else { TICK };
             times.chain(lease_end).fold(now + tick, Instant::min)
         };
