@@ -217,7 +217,11 @@ pub(crate) fn run_command(
         starts_daemons: false,
     };
     let (status, output) = child::run(&mut shell, options);
-    let output = child::hide(&output, secrets_within(command).chain(passwords_in_options(command)));
+    // A password in quotes may have spaces, and a command in quotes has words of its own.
+    let arguments = shlex::split(command).unwrap_or_default();
+    let words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
+    let words: Vec<_> = arguments.iter().map(String::as_str).chain(words).collect();
+    let output = child::hide(&output, secrets_within(command).chain(passwords_in_options(&words)));
 
     let last_line = output.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
     let result = match status {
@@ -239,9 +243,7 @@ fn squeezed(text: &str, chars_max: usize) -> String {
 
 /// The passwords that common clients take without naming them so: `redis-cli -a`, `mariadb -p`,
 /// `curl -u`, and the token of an HTTP header.
-fn passwords_in_options(command: &str) -> impl Iterator<Item = &str> {
-    let words: Vec<_> =
-        command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+fn passwords_in_options<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str> {
     let mut passwords = Vec::new();
     for (&word, next) in words.iter().zip(words.iter().skip(1).chain([&""])) {
         passwords.extend(match word {
@@ -388,7 +390,7 @@ mod tests {
         );
         assert_eq!(text("exit 198"), "status 198");
 
-        let traced = text("set -x; false -a hush1 -phush2 -u admin:hush3 -p5432");
+        let traced = text("set -x; false -a hush1 -phush2 -u 'admin:hush 3' -p5432");
         assert_eq!(traced, "+ false -a *** -p*** -u admin:*** -p5432 (status 1)");
     }
 

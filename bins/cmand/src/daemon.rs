@@ -4,7 +4,7 @@
 //! calling thread becomes the *client* thread, which serves local programs until the node ends.
 
 use crate::{
-    client_thread::{ClientListeners, ClientThread, Signals, systemd::Systemd},
+    client_thread::{ClientListeners, ClientThread, Signals},
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
     corosync::key_map::SharedKeyMap,
@@ -32,6 +32,7 @@ use crate::{
     start_error::StartError,
     state_dir::StateDir,
 };
+use cman_io::systemd::Systemd;
 use cman_io::{clock, interface::interfaces, sched, timer::Timer, waker::Waker};
 use cman_ipc::event::{ConfigEvent, Event};
 use cman_node::Node;
@@ -62,13 +63,13 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     }
 
     let on_wait = |reason: &str| {
-        Systemd::new(args.foreground).status(&format!("Cannot start yet: {reason}"));
+        connect_systemd(args.foreground).status(&format!("Cannot start yet: {reason}"));
     };
     // The directories are declared first, so that they are unlocked last if a later step fails.
     let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent, on_wait)?;
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
 
-    let systemd = Systemd::new(args.foreground);
+    let systemd = connect_systemd(args.foreground);
     // The runtime starts a thread, which must not receive signals: no handlers are installed yet.
     let runtime = cman_io::signals::while_blocked(crate::blocking::runtime)?;
     let removal_mark = RemovalMark::cleared(&args.run_dir);
@@ -289,4 +290,15 @@ fn report_start(context: &Context) {
         config.port,
         config.data_port(),
     );
+}
+
+/// systemd expects notifications only from a process that stays in the foreground.
+pub(crate) fn connect_systemd(foreground: bool) -> Systemd {
+    if !foreground {
+        return Systemd::default();
+    }
+    let systemd = Systemd::connect();
+    systemd
+        .inspect_err(|error| tracing::warn!("cannot notify systemd: {error}"))
+        .unwrap_or_default()
 }

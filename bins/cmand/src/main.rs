@@ -56,7 +56,6 @@ mod start_error;
 mod state_dir;
 mod ticks;
 
-use client_thread::systemd::Systemd;
 use engine::{Outcome, companion};
 use flag_files::blockade_mark::BlockadeMark;
 use log::{Log, panics, print_error, subscriber};
@@ -114,7 +113,8 @@ fn run(args: Args, log: &Log, pipe: &mut StartupPipe) -> ExitCode {
     };
 
     // `systemctl status` shows this text until the next start.
-    let set_status = |text: &str| Systemd::new(args.foreground).status(&text.replace('\n', " "));
+    let set_status =
+        |text: &str| daemon::connect_systemd(args.foreground).status(&text.replace('\n', " "));
     match daemon::run(&args, log, pipe) {
         // The mark means that this node has left because it cannot write its state directory. It
         // should return after the repair. systemd restarts the daemon only after a failure, so this

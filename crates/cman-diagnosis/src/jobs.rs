@@ -2,7 +2,7 @@
 //! lost (LK-21).
 //!
 //! cman does not repeat such a run, so the operator may have to. The alarm lasts until a later run
-//! has ended.
+//! has succeeded.
 
 use cman_config::Config;
 use cman_ipc::{
@@ -35,8 +35,9 @@ struct Job {
 #[derive(Clone, Copy, Debug)]
 struct Loss {
     node: NodeId,
+    token: u64,
     at: Duration,
-    /// Whether a later run has ended.
+    /// Whether a later run has succeeded.
     is_superseded: bool,
 }
 
@@ -55,9 +56,11 @@ impl JobLog {
 
         let earlier_loss = known.and_then(|job| job.loss);
         let loss = match event.change {
-            JobChange::Lost => Some(Loss { node: event.node, at, is_superseded: false }),
-            JobChange::Ended(_) => earlier_loss.map(|loss| Loss { is_superseded: true, ..loss }),
-            JobChange::Started => earlier_loss,
+            JobChange::Lost => {
+                Some(Loss { node: event.node, token: event.token, at, is_superseded: false })
+            }
+            JobChange::Ended(0) => earlier_loss.map(|loss| Loss { is_superseded: true, ..loss }),
+            JobChange::Started | JobChange::Ended(_) => earlier_loss,
         };
         self.0.insert(event.name.clone(), Job { last: event.clone(), last_at: at, loss });
         if self.0.len() > JOBS_MAX
@@ -66,6 +69,25 @@ impl JobLog {
             self.0.remove(&oldest.last.name.clone());
         }
         true
+    }
+
+    /// Takes note of an event that another member has recorded, perhaps while this node was away.
+    /// A loss is forgotten if that run has ended after all, or if a later one has succeeded.
+    pub fn learn(&mut self, event: &JobEvent) {
+        if let Some(job) = self.0.get_mut(&event.name)
+            && let JobChange::Ended(status) = event.change
+        {
+            job.loss.take_if(|loss| {
+                loss.token == event.token
+                    || (loss.token < event.token && status == 0 && !loss.is_superseded)
+            });
+        }
+    }
+
+    /// Whether a run was lost, and this node has not seen a later one succeed.
+    #[must_use]
+    pub fn has_open_loss(&self) -> bool {
+        self.0.values().filter_map(|job| job.loss).any(|loss| !loss.is_superseded)
     }
 
     /// The losses of the runs on `node` that have started, and not ended.
@@ -89,7 +111,8 @@ impl JobLog {
                 config.node_name(loss.node)
             );
             let problem = Problem::new(ProblemCode::JobLost, text).on(loss.node).of_service(name);
-            Some(problem.advising("; see", format!("cman why {name}")))
+            let word = shlex::try_quote(name).ok()?;
+            Some(problem.advising("; see", format!("cman why {word}")))
         };
         self.0.iter().filter_map(alarm).take(ALARMS_MAX).collect()
     }

@@ -31,6 +31,7 @@
 //! | [`inherited_fds`] | file descriptors that the process inherited |
 //! | [`signals`] | blocks signals for a moment, or ignores those that end programs |
 //! | [`signal_queue`] | signals as a descriptor |
+//! | [`systemd`] | notifications to the service manager |
 //! | [`terminal`] | whether the process runs in the foreground of a terminal |
 //! | [`child`] | runs a program with a time limit, and limits its output |
 //! | [`process_stat`] | the name, state, parent and start time of a process |
@@ -87,6 +88,7 @@ pub mod shared_queue;
 pub mod signal_queue;
 pub mod signals;
 pub mod state_file;
+pub mod systemd;
 pub mod terminal;
 pub mod timer;
 pub mod trusted_path;

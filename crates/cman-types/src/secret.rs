@@ -58,7 +58,20 @@ pub fn secrets_within(text: &str) -> impl Iterator<Item = &str> {
     });
     let in_urls = text.split("://").skip(1).filter_map(password_of_url);
     let after_option = text.split("--password ").skip(1).filter_map(shell_value);
-    assigned.chain(in_urls).chain(after_option).filter(|secret| !secret.is_empty())
+    let labelled = labelled_passwords(text);
+    assigned.chain(in_urls).chain(after_option).chain(labelled).filter(|secret| !secret.is_empty())
+}
+
+/// Finds the notations of YAML, JSON and INI files: `password: x`, `"password":"x"` and
+/// `password = x`.
+fn labelled_passwords(text: &str) -> impl Iterator<Item = &str> {
+    let after_labels = ["password", "Password", "PASSWORD"].map(|label| text.split(label).skip(1));
+    after_labels.into_iter().flatten().filter_map(|rest| {
+        let rest = rest.trim_start_matches(['"', '\'']);
+        shell_value(
+            rest.strip_prefix(':').or_else(|| rest.strip_prefix(" ="))?.trim_start_matches(' '),
+        )
+    })
 }
 
 /// Takes the texts before and after an equals sign, and returns the assigned value if it is secret.
@@ -80,10 +93,15 @@ fn shell_value(text: &str) -> Option<&str> {
 
 /// Takes the text after `://`, and returns the password if it begins with `user:password@host`.
 fn password_of_url(text: &str) -> Option<&str> {
-    let authority = text.split([' ', '/']).next()?;
-    let (credentials, _host) = authority.rsplit_once('@')?;
-    let (_user, password) = credentials.split_once(':')?;
-    Some(password)
+    let url = text.split(' ').next()?;
+    let authority = url.split('/').next()?;
+    let (user, after_colon) = authority.split_once(':')?;
+    // People also write a slash into a password without escaping it. That is what follows the
+    // colon, unless it is a port or part of an IPv6 address.
+    let has_slash =
+        !authority.contains(['@', '[']) && !after_colon.bytes().all(|byte| byte.is_ascii_digit());
+    let (credentials, _host) = if has_slash { url } else { authority }.rsplit_once('@')?;
+    credentials.strip_prefix(user)?.strip_prefix(':')
 }
 
 #[cfg(test)]
@@ -109,6 +127,8 @@ mod tests {
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a b", "d", "c"]);
         let text = r#"PASS="a=b c" sh -c "KEY=\"d\"" TOKEN=e token=2000"#;
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a=b c", "d", "e"]);
+        let text = r#"pg://u:a/b@h password: c {"Password":"d"} password = e http://h:80/f@g"#;
+        assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a/b", "c", "e", "d"]);
         assert!(is_secret("proxy", "http://me:c@host"));
         assert!(is_secret("extra", "--verbose --password x"));
         assert!(!is_secret("proxy", "http://me@host:1"));

@@ -7,6 +7,7 @@ use cman_client::{
     Error, Events,
     ipc::{Event, event::ShutdownEvent},
 };
+use cman_io::systemd::Systemd;
 use cman_tool_support::Failure;
 use std::{
     thread,
@@ -15,6 +16,9 @@ use std::{
 
 /// The time between two rounds of the sender, and between two attempts to reach the daemon.
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The same without an alert command. It is well within `WatchdogSec` of `cman-notify.service`.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Why a wait for the daemon's events has ended.
 enum Wakeup {
@@ -30,8 +34,11 @@ pub(crate) fn run(common: &Common) {
     let mut sender = None;
     let mut start_watch = StartWatch::default();
     let mut logged = String::new();
+    // While this thread hangs, no other node sends alerts, so systemd then restarts the program.
+    let systemd = Systemd::connect().unwrap_or_default();
     loop {
-        match follow(common, &mut sender, &mut start_watch) {
+        systemd.ping_watchdog();
+        match follow(common, &systemd, &mut sender, &mut start_watch) {
             // A clean stop is no fault. If the node stays away, the other nodes report that
             // (AL-05).
             Ok(()) => sender = None,
@@ -50,6 +57,7 @@ pub(crate) fn run(common: &Common) {
 /// Follows one daemon until it has left the cluster, or cannot be reached.
 fn follow(
     common: &Common,
+    systemd: &Systemd,
     sender: &mut Option<Sender>,
     start_watch: &mut StartWatch,
 ) -> Result<(), Failure> {
@@ -58,11 +66,11 @@ fn follow(
     if let Some(of_failed_start) = start_watch.finish() {
         *sender = Some(of_failed_start);
     }
-    serve(common, &mut events, sender).or_else(|failure| {
+    serve(common, systemd, &mut events, sender).or_else(|failure| {
         // A request also fails if the daemon is in the middle of a clean stop. Its remaining events
         // show whether that is the case.
         loop {
-            match wait(&mut events, Some(INTERVAL)) {
+            match wait(&mut events, INTERVAL) {
                 Ok(Wakeup::Left) => return Ok(()),
                 Ok(Wakeup::Reconfigured) => {}
                 Ok(Wakeup::Timeout) | Err(_) => return Err(failure),
@@ -73,7 +81,12 @@ fn follow(
 
 /// Drives the sender, and replaces it when its settings change. Returns when the node has left the
 /// cluster.
-fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> Result<(), Failure> {
+fn serve(
+    common: &Common,
+    systemd: &Systemd,
+    events: &mut Events,
+    sender: &mut Option<Sender>,
+) -> Result<(), Failure> {
     // The board is the connection through which the senders of all nodes coordinate. It is open
     // only while there is a sender.
     let mut board = None;
@@ -89,11 +102,12 @@ fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> R
         }
 
         loop {
+            systemd.ping_watchdog();
             if let Some((sender, board)) = sender.as_mut().zip(board.as_mut()) {
                 sender.step(board, config.config_version)?;
             }
             // Without an alert command, only a new configuration gives this thread any work.
-            let timeout = if sender.is_some() { Some(INTERVAL) } else { None };
+            let timeout = if sender.is_some() { INTERVAL } else { IDLE_INTERVAL };
             match wait(events, timeout)? {
                 Wakeup::Timeout => {}
                 Wakeup::Reconfigured => break,
@@ -103,10 +117,10 @@ fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> R
     }
 }
 
-fn wait(events: &mut Events, timeout: Option<Duration>) -> Result<Wakeup, Error> {
+fn wait(events: &mut Events, timeout: Duration) -> Result<Wakeup, Error> {
     let began = Instant::now();
     loop {
-        let left = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
+        let left = Some(timeout.saturating_sub(began.elapsed()));
         let message = match events.next_within(left) {
             Err(Error::TimedOut { .. }) => return Ok(Wakeup::Timeout),
             next => next?.ok_or(Error::Closed)?,

@@ -18,6 +18,7 @@ use super::{
 use crate::ui::output;
 use cman_client::locks::{LockEnd, STOP_TIME};
 use cman_io::{clock, signal_queue::Arrival, terminal::is_in_foreground};
+use cman_reports::JobMark;
 use cman_types::Instant;
 use rustix::process::Signal;
 use std::{fs::File, os::fd::AsFd, time::Duration};
@@ -46,6 +47,16 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
+    /// How the run is recorded. A signal that makes the command fail, as at a shutdown, cuts it
+    /// short. Ctrl-C does not, because whoever presses it knows the result.
+    pub(super) fn mark(&self) -> JobMark {
+        let was_told_to_end = self.interrupt.is_some_and(|signal| signal != Signal::INT);
+        match (self.cut_short, self.ending.map(Ending::status)) {
+            (None, Some(status)) if status == 0 || !was_told_to_end => JobMark::Ended(status),
+            _ => JobMark::CutShort,
+        }
+    }
+
     /// How long the remaining processes may outlive the command; `None` while it runs.
     fn linger_time(&self, usual: Duration) -> Option<Duration> {
         self.ending.map(|ending| match (ending, self.interrupt) {

@@ -170,10 +170,7 @@ impl Run {
 
         // From now on the lock is kept only for `--hold-for`, so `cman node drain`, which frees
         // this node of all work, does not wait for it.
-        lock.mark(match (outcome.cut_short, outcome.ending) {
-            (None, Some(ending)) => JobMark::Ended(ending.status()),
-            _ => JobMark::CutShort,
-        });
+        lock.mark(outcome.mark());
         if outcome.interrupt.is_none() && clock::now() < hold_until {
             holding::keep(&mut lock, hold_until);
         }

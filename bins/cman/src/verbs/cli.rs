@@ -81,10 +81,10 @@ pub(super) enum Verb {
         after_help = "Exit: 0 healthy; 1 degraded; 2 no quorum or service down; 3 no daemon."
     )]
     Check,
-    /// Explain why a node was lost, or where a service runs
+    /// Explain why a node was lost, where a service runs, or how a job has run
     #[command(after_help = "Examples:\n  cman why n3\n  cman why web")]
     Why {
-        /// Name or id of the node, or name of the service; by default this node
+        /// Name or id of the node, or name of the service or job; by default this node
         #[arg(value_name = "NAME")]
         node: Option<String>,
     },

@@ -14,7 +14,6 @@ pub(crate) mod managed_services;
 mod monitor;
 mod neighbours;
 mod other_family;
-pub(crate) mod systemd;
 pub(crate) mod wall_clock;
 
 use crate::{
@@ -41,6 +40,7 @@ use crate::{
     log::{debug, rate_limit::RateLimitedLog},
 };
 use cman_diagnosis::announcement::Announcement;
+use cman_io::systemd::Systemd;
 use cman_io::{clock, signals::while_blocked};
 use cman_ipc::{
     ErrorCode, Message, Notice, Reply,
@@ -60,7 +60,6 @@ use std::{
     task::Poll,
     time::Duration,
 };
-use systemd::Systemd;
 use tokio::{
     net::{UnixListener, UnixStream},
     signal::unix::{Signal, SignalKind, signal},

@@ -45,6 +45,7 @@ const FIRST_LINK: u8 = 0;
 pub(crate) async fn run(context: Arc<Context>) {
     let mut monitor = StatusMonitor::default();
     let mut departure = DepartureWatch::default();
+    let mut had_quorum = false;
     let mut interface_index = context.startup.interface.index;
     loop {
         tick(CHECK_INTERVAL).await;
@@ -87,6 +88,10 @@ pub(crate) async fn run(context: Arc<Context>) {
         }
 
         context.events.settle_unseen_runs(&snapshot.status);
+        if snapshot.status.quorate && !had_quorum && context.events.has_losses_to_check() {
+            tokio::spawn(crate::handlers::member_events::catch_up_on_jobs(context.clone()));
+        }
+        had_quorum = snapshot.status.quorate;
         update_announcement(&context, &snapshot).await;
         // An *overlap* is a time in which a service ran on two nodes.
         crate::handlers::replacement::announce_overlaps(&context).await;

@@ -215,7 +215,7 @@ fn unrecorded_end(path: &Path, last: &[u8]) -> Option<Bytes> {
     encode(&Message::Event(end)).ok().map(Bytes::from)
 }
 
-fn event_of(encoded: &[u8]) -> Option<EventMessage> {
+pub(super) fn event_of(encoded: &[u8]) -> Option<EventMessage> {
     let mut decoder = Decoder::new();
     decoder.feed(encoded);
     match decoder.next_message() {

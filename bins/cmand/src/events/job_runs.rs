@@ -4,7 +4,11 @@
 //! Every member sees each run begin and end in the table of locks. If the node of a run leaves the
 //! members, only the side with quorum knows that the run cannot go on.
 
-use super::{Events, history::History};
+use super::{
+    Events,
+    history::{History, event_of},
+};
+use bytes::Bytes;
 use cman_config::Config;
 use cman_diagnosis::jobs::JobLog;
 use cman_io::clock;
@@ -24,6 +28,8 @@ pub(super) struct JobRuns {
     log: JobLog,
     /// The losses of the runs whose nodes have left. They count once this node has quorum.
     unseen: Vec<JobEvent>,
+    /// False until a daemon that has started knows which of its losses others have made good.
+    is_informed: bool,
 }
 
 impl JobRuns {
@@ -43,14 +49,22 @@ impl JobRuns {
             log.record(clock::wall(), &loss);
             history.add(&EventMessage { at: last_at, monotonic_ns: 0, event: Event::Job(loss) });
         }
-        Self { own_node, log, unseen: Vec::new() }
+        Self { own_node, is_informed: !log.has_open_loss(), log, unseen: Vec::new() }
     }
 }
 
 impl Events {
     pub(crate) fn on_job(&self, news: JobNews) {
         match news {
-            JobNews::Changed(event) => self.publish_run(event),
+            JobNews::Changed(event) => {
+                // A later run has got the lock, so an earlier one that is out of sight is over.
+                let is_earlier =
+                    |run: &mut JobEvent| run.name == event.name && run.token < event.token;
+                let lost: Vec<_> = self.job_runs.lock().unseen.extract_if(.., is_earlier).collect();
+                for event in lost.into_iter().chain([event]) {
+                    self.publish_run(event);
+                }
+            }
             JobNews::OutOfSight(loss) => self.job_runs.lock().unseen.push(loss),
         }
     }
@@ -66,6 +80,23 @@ impl Events {
                 self.publish_run(loss);
             }
         }
+    }
+
+    pub(crate) fn has_losses_to_check(&self) -> bool {
+        let runs = self.job_runs.lock();
+        !runs.is_informed || runs.log.has_open_loss()
+    }
+
+    /// Learns from the encoded events of the members which lost runs have been repeated while this
+    /// node had no quorum.
+    pub(crate) fn learn_of_runs(&self, events: impl Iterator<Item = Bytes>) {
+        let mut runs = self.job_runs.lock();
+        for message in events.filter_map(|event| event_of(&event)) {
+            if let Event::Job(event) = message.event {
+                runs.log.learn(&event);
+            }
+        }
+        runs.is_informed = true;
     }
 
     fn publish_run(&self, event: JobEvent) {
@@ -86,6 +117,7 @@ impl Events {
     }
 
     pub(crate) fn job_alarms(&self, config: &Config) -> Vec<Problem> {
-        self.job_runs.lock().log.alarms(clock::wall(), config)
+        let runs = self.job_runs.lock();
+        if runs.is_informed { runs.log.alarms(clock::wall(), config) } else { Vec::new() }
     }
 }

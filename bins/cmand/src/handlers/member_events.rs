@@ -21,6 +21,12 @@ pub(crate) async fn collect(context: &Context) -> Vec<(NodeId, Option<Vec<Bytes>
     [(own_node, Some(own_events))].into_iter().chain(other_events).collect()
 }
 
+/// Finds out whether the lost runs of jobs have been repeated without this node (LK-21).
+pub(crate) async fn catch_up_on_jobs(context: Arc<Context>) {
+    let histories = collect(&context).await;
+    context.events.learn_of_runs(histories.into_iter().filter_map(|(_, events)| events).flatten());
+}
+
 /// Handles a message of another daemon.
 pub(crate) fn on_message(context: &Arc<Context>, from: NodeId, payload: &[u8]) {
     // A request to all nodes reaches its sender, too.

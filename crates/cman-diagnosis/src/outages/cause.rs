@@ -50,6 +50,14 @@ impl Cause {
         Self::new(OutageKind::Failure, format!("its program crashed on {node}"))
     }
 
+    /// A crash is noticed at once, whereas a check has to fail several times.
+    fn quick_restart(node: &str, unnoticed: Duration) -> Self {
+        if unnoticed.is_zero() {
+            return Self::crash(node);
+        }
+        Self::new(OutageKind::Failure, format!("its check failed on {node}"))
+    }
+
     pub(super) fn quorum_loss() -> Self {
         Self::new(OutageKind::Failure, "a node failed, and quorum was lost")
     }
@@ -134,6 +142,11 @@ fn on_healthy_member(
     // The *steps* of a service are its systemd units, mounts and the like, but not its addresses.
     let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
 
+    let unnoticed = match interruption {
+        Some(Interruption::Failure { unnoticed }) => unnoticed,
+        _ => Duration::ZERO,
+    };
+
     let cause = match reported_by(seen, service, node) {
         Some(cause) => cause,
         // The node has released the service, and may report why in a moment.
@@ -144,11 +157,7 @@ fn on_healthy_member(
         }
         // A service that is only an address cannot crash, so it has quickly moved away and back.
         None if interruption.is_none() && !has_program => Cause::handed_over(),
-        None => Cause::crash(&name),
-    };
-    let unnoticed = match interruption {
-        Some(Interruption::Failure { unnoticed }) => unnoticed,
-        _ => Duration::ZERO,
+        None => Cause::quick_restart(&name, unnoticed),
     };
     Some(Cause { unnoticed, ..cause })
 }

@@ -10,7 +10,9 @@ use crate::{
 };
 use cman_client::{
     Connection,
-    ipc::{ClusterState, Event, NodeStatus, NodesReply, services::ServiceStatus},
+    ipc::{
+        ClusterState, Event, NodeStatus, NodesReply, problems::ProblemCode, services::ServiceStatus,
+    },
 };
 use cman_overview::{
     history,
@@ -46,15 +48,17 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
 
     let id = kill::find(&NodesReply { nodes: state.nodes.clone() }, name);
     if let Some(node) = state.nodes.iter().find(|node| id.as_ref().is_ok_and(|id| *id == node.id)) {
-        return explain_node(common, &mut daemon, &state, node);
+        let mut sentences = node_sentences(common, &mut daemon, &state, node)?;
+        sentences.extend(namesake_job(&mut daemon, &state, name)?);
+        return print_sentences(common, Subject::Node(&node.name), &sentences, None);
     }
     if let Some(service) = state.services.iter().find(|service| service.name == name) {
         let history = Some(ServiceHistory::of(&state, name).json());
-        let sentences = service_sentences(&state, service);
+        let mut sentences = service_sentences(&state, service);
+        sentences.extend(namesake_job(&mut daemon, &state, name)?);
         return print_sentences(common, Subject::Service(name), &sentences, history);
     }
-    let events = history::merge(daemon.member_events()?);
-    match render::why_job::sentences(name, &events, &state.nodes) {
+    match job_sentences(&mut daemon, &state, name)? {
         Some(sentences) => print_sentences(common, Subject::Job(name), &sentences, None),
         None => id.map(drop).map_err(|unknown| {
             unknown.with_advice("No service has this name, and no run of such a job is recorded.")
@@ -62,12 +66,35 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     }
 }
 
-fn explain_node(
+fn job_sentences(
+    daemon: &mut Connection,
+    state: &ClusterState,
+    name: &str,
+) -> Result<Option<Vec<String>>, Failure> {
+    let events = history::merge(daemon.member_events()?);
+    Ok(render::why_job::sentences(name, &events, &state.nodes))
+}
+
+/// The runs of a job that has the name of a node or a service, if an alarm refers to them.
+fn namesake_job(
+    daemon: &mut Connection,
+    state: &ClusterState,
+    name: &str,
+) -> Result<Vec<String>, Failure> {
+    let mut alarms =
+        state.diagnosis.problems.iter().filter(|alarm| alarm.code == ProblemCode::JobLost);
+    if alarms.all(|alarm| alarm.service.as_deref() != Some(name)) {
+        return Ok(Vec::new());
+    }
+    Ok(job_sentences(daemon, state, name)?.unwrap_or_default())
+}
+
+fn node_sentences(
     common: &Common,
     daemon: &mut Connection,
     state: &ClusterState,
     node: &NodeStatus,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let mut members = daemon.member_events()?;
     // The clocks of the members may differ, so convert all times to the clock of this node.
     history::align(&mut members);
@@ -87,7 +114,7 @@ fn explain_node(
     sentences.extend(story.sentences());
     let is_change = |event: &_| matches!(event, Event::Node(change) if change.node == node.id);
     sentences.extend(last_outage(state, is_change));
-    print_sentences(common, Subject::Node(&node.name), &sentences, None)
+    Ok(sentences)
 }
 
 /// The present state of a service, and its history.

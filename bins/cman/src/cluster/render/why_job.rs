@@ -1,6 +1,6 @@
 //! The text of `cman why JOB`, which lists the latest runs of a command of `cman run`.
 
-use cman_client::ipc::{Event, NodeStatus, event::JobChange};
+use cman_client::ipc::{Event, NodeStatus, event::JobChange, nodes::NodeState};
 use cman_overview::{
     history::{Recorded, name},
     time,
@@ -24,8 +24,15 @@ impl Run {
     fn describe(&self, nodes: &[NodeStatus]) -> String {
         let node = name(self.node, nodes);
         let length = Span(Duration::from_nanos(self.last_at - self.at));
+        let is_present =
+            |node: &NodeStatus| node.id == self.node && node.state == NodeState::Member;
         match self.last_change {
-            JobChange::Started => format!("started on {node}, and has not been seen to end"),
+            JobChange::Started if nodes.iter().any(is_present) => {
+                format!("started on {node}, and has not ended yet")
+            }
+            JobChange::Started => {
+                format!("started on {node}, which has left without reporting its end")
+            }
             JobChange::Ended(status) if self.has_start => {
                 format!("ran on {node} for {length}, and ended with status {status}")
             }
@@ -71,16 +78,16 @@ pub(crate) fn sentences(
     let is_shown =
         |(index, run): &(usize, &Run)| *index >= first_recent || run.last_change == JobChange::Lost;
     let shown: Vec<_> = runs.values().enumerate().filter(is_shown).map(|(_, run)| run).collect();
-    if shown.iter().any(|run| run.last_change == JobChange::Lost) {
-        lines.push(
-            "A run is lost if its node fails or leaves, or if `cman run` is killed. Its work may \
-             be incomplete, and cman does not repeat it."
-                .to_owned(),
-        );
-    }
     lines.push("Latest runs:".to_owned());
     lines.extend(
         shown.iter().map(|run| format!("  {}  {}", time::local(run.at), run.describe(nodes))),
     );
+    if shown.iter().any(|run| run.last_change == JobChange::Lost) {
+        lines.push(
+            "A run is lost if its node fails or leaves, or if `cman run` is stopped or killed. Its \
+             work may be incomplete, and cman does not repeat it."
+                .to_owned(),
+        );
+    }
     Some(lines)
 }

@@ -8,6 +8,7 @@ use cman_e2e::{
     attempt::{EXIT_ERROR, expect_words},
     timeout::TIMEOUT,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{
     fs,
@@ -124,7 +125,7 @@ fn a_job_leaves_a_trace_even_if_its_node_dies() -> Result<()> {
 
     let mut run = fixture.cluster.node(2)?.cman_command();
     let _run = KillOnDrop(run.args(["run", "backup", "--", "sleep", "600"]).spawn()?);
-    fixture.wait_for_output(1, "why backup", "has not been seen to end")?;
+    fixture.wait_for_output(1, "why backup", "has not ended yet")?;
     fixture.cluster.lab_mut().partition(&[&[2], &[1, 3]])?;
 
     fixture.wait_for_output(1, "status", "a run of job backup on n2 was lost")?;
@@ -138,6 +139,23 @@ fn a_job_leaves_a_trace_even_if_its_node_dies() -> Result<()> {
     // The next complete run ends the alarm.
     fixture.done(3, "run backup -- true")?;
     fixture.wait_for_output(1, "status", "HEALTHY")
+}
+
+#[test]
+fn a_run_that_is_told_to_end_is_lost_until_one_succeeds_even_for_an_absent_node() -> Result<()> {
+    let mut fixture = ServiceCluster::new()?;
+    let mut run = fixture.cluster.node(2)?.cman_command();
+    let run = KillOnDrop(run.args(["run", "n1", "--", "sleep", "600"]).spawn()?);
+    fixture.wait_for_output(3, "log", "job n1 started")?;
+    kill_process(Pid::from_child(&run.0), Signal::TERM)?;
+    fixture.wait_for_output(3, "status", "a run of job n1 on n2 was lost")?;
+    expect_words(&fixture.done(3, "why n1")?, &["job n1 started on n2, and was lost"])?;
+
+    fixture.cluster.lab_mut().partition(&[&[3], &[1, 2]])?;
+    fixture.wait_for_output(1, "status", "n3 is down")?;
+    fixture.done(1, "run n1 -- true")?;
+    fixture.cluster.lab_mut().heal_all()?;
+    fixture.wait_for_output(3, "status", "HEALTHY")
 }
 
 /// The other direction: the side without quorum must not call the run on the other side lost.

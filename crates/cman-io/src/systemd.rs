@@ -20,13 +20,13 @@ use std::{
 const QUEUE_MAX: usize = 64;
 /// How long a daemon that ends waits for systemd to receive the last notifications.
 const LAST_WAIT: Duration = Duration::from_millis(500);
-/// Enough for a message and a log line.
+/// Enough for sending a message.
 const STACK_BYTES: usize = 128 << 10;
 
 /// Has no effect if systemd did not start this process directly. Never waits for systemd: a thread
 /// sends the notifications, because the socket blocks while process 1 does not read.
-#[derive(Debug)]
-pub(crate) struct Systemd {
+#[derive(Debug, Default)]
+pub struct Systemd {
     sender: Option<Sender>,
 }
 
@@ -48,52 +48,51 @@ impl Drop for Systemd {
 }
 
 impl Systemd {
-    /// systemd expects notifications only from a process that stays in the foreground.
-    pub(crate) fn new(foreground: bool) -> Self {
-        if !foreground {
-            return Self { sender: None };
-        }
-        let Some(name) = env::var_os("NOTIFY_SOCKET") else {
-            return Self { sender: None };
-        };
-        let sender = open_socket(&name).and_then(|(socket, address)| {
-            start_thread(move |text| {
-                socket.send_to_addr(format!("{text}\n").as_bytes(), &address).map(drop)
-            })
-        });
-        if let Err(error) = &sender {
-            tracing::warn!("cannot notify systemd: {error}");
-        }
-        Self { sender: sender.ok() }
+    /// Connects to the socket that systemd has named in the environment, if there is one. Only a
+    /// process that stays in the foreground should do so.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid, or if the process is short of resources.
+    pub fn connect() -> io::Result<Self> {
+        let Some(name) = env::var_os("NOTIFY_SOCKET") else { return Ok(Self::default()) };
+        let (socket, address) = open_socket(&name)?;
+        let sender = start_thread(move |text| {
+            socket.send_to_addr(format!("{text}\n").as_bytes(), &address).map(drop)
+        })?;
+        Ok(Self { sender: Some(sender) })
     }
 
     /// The time within which systemd expects a ping, if its watchdog is enabled.
-    pub(crate) fn watchdog(&self) -> Option<Duration> {
+    #[must_use]
+    pub fn watchdog(&self) -> Option<Duration> {
         self.sender.as_ref()?;
         let microseconds = env::var("WATCHDOG_USEC").ok()?;
         watchdog_limit(&microseconds, env::var("WATCHDOG_PID").ok().as_deref())
     }
 
-    pub(crate) fn ready(&self) {
+    /// Says that the daemon has started.
+    pub fn ready(&self) {
         self.notify("READY=1");
         self.status("Looking for the other nodes");
     }
 
     /// Sets the line that `systemctl status` shows.
-    pub(crate) fn status(&self, text: &str) {
+    pub fn status(&self, text: &str) {
         self.notify(&format!("STATUS={text}"));
     }
 
-    pub(crate) fn stopping(&self) {
+    /// Says that the daemon has begun to stop.
+    pub fn stopping(&self) {
         self.notify("STOPPING=1");
     }
 
-    pub(crate) fn ping_watchdog(&self) {
+    /// Says that the daemon is making progress.
+    pub fn ping_watchdog(&self) {
         self.notify("WATCHDOG=1");
     }
 
     /// Asks for this much more time, if systemd is waiting for the daemon to stop.
-    pub(crate) fn extend_timeout(&self, time: Duration) {
+    pub fn extend_timeout(&self, time: Duration) {
         let microseconds = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
         self.notify(&format!("EXTEND_TIMEOUT_USEC={microseconds}"));
     }
@@ -131,9 +130,7 @@ fn start_thread(send: impl Fn(&str) -> io::Result<()> + Send + 'static) -> io::R
     thread::Builder::new().name("cman-systemd".into()).stack_size(STACK_BYTES).spawn(
         move || {
             for text in notifications {
-                if let Err(error) = send(&text) {
-                    tracing::debug!("systemd does not receive notifications: {error}");
-                }
+                let _lost = send(&text);
             }
             drop(running);
         },
