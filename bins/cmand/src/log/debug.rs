@@ -18,14 +18,8 @@ pub(crate) const MEMBERSHIP: &str = "cmand::membership";
 pub(crate) const ORDER: &str = "cmand::order";
 
 /// The modules of the part [`debug::STARTUP`], including their submodules.
-const STARTUP_MODULES: [&str; 6] = [
-    "handlers::config_changes",
-    "configuration",
-    "daemon",
-    "engine::peers",
-    "client_thread::systemd",
-    "start",
-];
+const STARTUP_MODULES: [&str; 5] =
+    ["handlers::config_changes", "configuration", "daemon", "engine::peers", "start"];
 /// The modules of the part [`debug::MEMBERSHIP`], including their submodules.
 const MEMBERSHIP_MODULES: [&str; 3] =
     ["engine::thread", "events::membership_log", "client_thread::monitor"];
