@@ -180,7 +180,7 @@ pub struct Service {
     interruption: Option<(Interruption, Instant)>,
     /// Since when checks or probes have been failing, while the service still counts as running.
     failing_since: Option<Instant>,
-    /// Whether the first request waits for the head start of the preferred nodes (KP-01).
+    /// Whether the head start of the preferred nodes ends once one of them has the lock (KP-01).
     is_giving_way: bool,
 
     // The work.
@@ -558,7 +558,8 @@ impl Service {
             && self.is_connected
         {
             self.request_from = now + times::head_start_over(plan.rank);
-            self.is_giving_way = true;
+            // The holder of a service that is new here may still be running its former definition.
+            self.is_giving_way = self.assignment.plan().is_some();
             // The unit may already be running on some node, which needs time to report that.
             if self.work.unit.is_some() {
                 self.request_from += times::STRAY_REPORT_TIME;

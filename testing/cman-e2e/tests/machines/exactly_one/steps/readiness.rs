@@ -50,6 +50,10 @@ fn refuse_the_wrong_order(cluster: &ServiceCluster) -> Result<()> {
 fn accept_any_order_of_independent_units(cluster: &ServiceCluster) -> Result<()> {
     cluster.add("pair", "--fencing off --unit left --unit right")?;
     cluster.cman("--yes service set pair --unit right --unit left")?;
+    cluster.wait_for_standby("pair")?;
+
+    // The change may have started the service on n2, which the following steps need as the standby.
+    cluster.cman("service move pair n1")?;
     cluster.wait_for_standby("pair")
 }
 
