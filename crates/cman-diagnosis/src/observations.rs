@@ -173,6 +173,13 @@ pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
         }
     }
 
+    // A member that has cost the others their quorum is not simply late: it will not be removed.
+    let awaited = problems.iter().filter(|problem| problem.code == ProblemCode::NodeSilent);
+    let awaited: Vec<_> = awaited.map(|problem| problem.node).collect();
+    problems.retain(|problem| {
+        problem.code != ProblemCode::NodeLate || !awaited.contains(&problem.node)
+    });
+
     let fencings = seen.pending_fencings(&seen.silent_members(&waits));
     for alarm in &mut problems {
         alarm.outlook = outlook::of_alarm(seen, &waits, &fencings, alarm).unwrap_or(alarm.outlook);

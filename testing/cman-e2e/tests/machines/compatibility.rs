@@ -33,12 +33,24 @@ struct Intended {
 
 /// The test also fails for an entry whose difference does not appear. So the list has to be emptied
 /// after each release.
-const INTENDED: &[Intended] = &[Intended {
-    reason: "the wire version has risen",
-    // Every state begins with this.
-    states: &[""],
-    facts: &[".protocol_version"],
-}];
+const INTENDED: &[Intended] = &[
+    Intended {
+        reason: "the wire version has risen",
+        // Every state begins with this.
+        states: &[""],
+        facts: &[".protocol_version"],
+    },
+    Intended {
+        reason: "a node without quorum cannot tell since when the others are lost",
+        states: &["no quorum"],
+        facts: &[".since"],
+    },
+    Intended {
+        reason: "the vote of a silent node does not count, so quorum is lost without a further node",
+        states: &["no quorum"],
+        facts: &[".weak_point.nodes"],
+    },
+];
 
 /// The commands that run in every state, each with the format of its output, which decides what
 /// facts are taken from it. They change nothing.
@@ -177,9 +189,13 @@ fn record(package: &str) -> Result<Facts> {
     cluster.observe("stopped service", "health 0")?;
 
     cluster.machines.cut_power(3)?;
+    // A node that has joined only a moment ago may not rejoin for a while.
+    cluster.machines.repeat(1, "cman metrics | grep '^cman_member.*n3.* 0'", TIMEOUT)?;
+    cluster.machines.repeat(1, r#"cman node show --json | grep -F '"hold_downs":[]'"#, TIMEOUT)?;
     cluster.observe("lost node", "member.*n3.* 0")?;
 
     cluster.machines.cut_power(2)?;
+    cluster.machines.repeat(1, "cman metrics | grep '^cman_quorate 0'", TIMEOUT)?;
     cluster.observe("no quorum", "problem.*node-silent")?;
 
     cluster.machines.run(1, "systemctl stop cman")?;
