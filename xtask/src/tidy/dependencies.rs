@@ -91,6 +91,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "jiff",
             "postcard",
             "serde",
+            "shlex",
         ],
     ),
     ("cman-reports", &["cman-types", "cman-wire", "cman-ipc", "postcard", "serde"]),

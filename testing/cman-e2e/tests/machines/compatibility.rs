@@ -46,7 +46,7 @@ const INTENDED: &[Intended] = &[
         facts: &[".since"],
     },
     Intended {
-        reason: "the vote of a silent node does not count, so quorum is lost without a further node",
+        reason: "the vote of a silent node no longer counts",
         states: &["no quorum"],
         facts: &[".weak_point.nodes"],
     },
