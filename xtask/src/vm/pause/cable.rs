@@ -42,6 +42,8 @@ fn pause_without_hypervisor(pair: &mut HostedPair<'_, '_>) -> Result<usize> {
 
     pair.cluster.guest(paused)?.resume()?;
     pair.cluster.lab.heal()?;
+    // Either the resumed machine rejoins first, or the next attempt to fence it switches it off.
+    pair.cluster.wait_for(&[other], "cman wait --fenced --timeout 10s")?;
     pair.wait_for_row()?;
     pair.cluster.boot_missing()?;
     pair.wait_until_ready()?;
