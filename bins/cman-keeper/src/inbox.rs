@@ -12,7 +12,7 @@ use crate::{
 };
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_service::{Input, KeeperConfig, drbd::DrbdInput, inquiry::Line, keeper::DiskState};
+use cman_service::{Input, KeeperConfig, inquiry::Line, keeper::DiskState};
 use std::{
     collections::VecDeque,
     io,
@@ -43,8 +43,8 @@ pub(crate) enum Message {
     Table(Option<TableView>),
     /// A command waits until the keeper acts on this version of the configuration, or a later one.
     VersionAwaited { version: u64, reply: Sender<Vec<Line>> },
-    /// A result for the DRBD resource of this slot.
-    Drbd { slot: u64, input: DrbdInput },
+    /// A result for the DRBD resource or the PostgreSQL instance of this slot.
+    Copy { slot: u64, input: Input },
     /// A process is waiting for the keeper's permission to let DRBD go on without its peer, or to
     /// promote an outdated disk.
     DrbdCall { call: Call, caller: Caller },

@@ -31,7 +31,7 @@ use cman_io::{
 };
 use cman_service::{
     Action, Input, Reconciler, Service, Work,
-    drbd::DrbdInput,
+    copies::CopyInput,
     inquiry::Line,
     keeper::{Notices, ProbeKind},
 };
@@ -378,9 +378,9 @@ impl Keeper {
             Message::VersionAwaited { version, reply } => {
                 self.awaited_versions.push((version, reply));
             }
-            Message::Drbd { slot: number, input } => {
+            Message::Copy { slot: number, input } => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
-                    slot.service.handle(clock::now(), Input::Drbd(input));
+                    slot.service.handle(clock::now(), input);
                 }
             }
             Message::DrbdCall { call, caller } => {
@@ -511,7 +511,8 @@ impl Keeper {
             service.handle(clock::now(), Input::FailedStartWasStored);
         }
 
-        self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
+        let number = self.resources.next_number();
+        self.slots.push(Slot::new(number, service, left_over, &self.resources.outbox)?);
         // Let the new service act without waiting for the next tick.
         self.resources.outbox.waker.wake();
         Ok(())
@@ -584,14 +585,14 @@ impl Keeper {
     fn pass_on_table(&mut self) {
         let Some(table) = &self.table else { return };
         let now = clock::now();
-        for Slot { service, lock, drbd, .. } in &mut self.slots {
+        for Slot { service, lock, .. } in &mut self.slots {
             if service.needs_peers() {
                 let peers = table.peers.get(lock).cloned().unwrap_or_default();
                 service.handle(now, Input::Peers(peers));
             }
-            if drbd.is_some() {
+            if service.pair().is_some() {
                 let partner = table.partners.get(&service.work().name).copied().unwrap_or_default();
-                service.handle(now, Input::Drbd(DrbdInput::Table(partner)));
+                service.handle(now, Input::Copy(CopyInput::Table(partner)));
             }
         }
     }

@@ -22,7 +22,8 @@
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
 //! | one for each running check | the command of a health or readiness check | `Checked` |
 //! | one for each running probe | a read from a disk | `DiskProbed` |
-//! | one for each reading of DRBD | `drbdsetup` and `drbdadm` | `Drbd` |
+//! | one for each reading of DRBD | `drbdsetup` and `drbdadm` | `Copy` |
+//! | one for each instance of PostgreSQL | its server, and its tools | `Copy` |
 //! | DRBD calls | the fence-peer handler, once a service uses DRBD | `DrbdCall` |
 //! | withdrawal | the daemon and the disk, after the watchdog has failed | `PromiseWithdrawn` |
 //!
@@ -57,6 +58,8 @@
 //! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
 //! | [`freeze`] | notices a frozen file system, and thaws one |
 //! | [`shortage`] | whether the node lacks processes or file descriptors |
+//! | [`copy_requests`] | the locks and the report of a copy of replicated data |
+//! | [`postgresql`] | an instance of PostgreSQL that is one of a pair |
 //! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
 //! | [`files`] | writes files, with errors that name them |
@@ -71,6 +74,7 @@
 mod bulletin;
 mod check;
 mod child;
+mod copy_requests;
 mod daemon;
 mod disk_probe;
 mod drbd;
@@ -82,6 +86,7 @@ mod inbox;
 mod keeper;
 mod mounts;
 mod network;
+mod postgresql;
 mod records;
 mod shortage;
 mod slot;
@@ -141,6 +146,9 @@ enum Internal {
     /// Renews the generation of a mount
     #[command(hide = true)]
     RenewGeneration { service: String, directory: String },
+    /// Makes an instance of PostgreSQL that has been one of a pair an ordinary database
+    #[command(hide = true)]
+    MakeOrdinary { instance: String },
     /// Unmounts a directory without following a link
     #[command(hide = true)]
     Unmount { directory: PathBuf },
@@ -158,6 +166,9 @@ fn main() -> ExitCode {
         Some(Internal::CheckData { unit }) => generations::check_unit(&cli.run_dir, unit),
         Some(Internal::RenewGeneration { service, directory }) => {
             generations::renew(&cli.run_dir, service, directory)
+        }
+        Some(Internal::MakeOrdinary { instance }) => {
+            postgresql::make_ordinary(instance).map_err(Into::into)
         }
         None => keeper::run(&cli),
     };

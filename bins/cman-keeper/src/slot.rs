@@ -9,12 +9,14 @@ use crate::{
     Result,
     bulletin::Bulletin,
     check::{Check, Outcome, Runs},
+    copy_requests::CopyRequests,
     daemon, disk_probe,
     drbd::{Call, Caller, CopyIo},
     freeze,
     inbox::Outbox,
     log,
     network::Network,
+    postgresql::Worker,
     records::{self, Records, UnitSet},
     shortage::Shortage,
     steps::Stores,
@@ -26,7 +28,7 @@ use cman_client::{
     LockSession,
     locks::{Grant, LockChange, LockEvent, LockName, RequestId},
 };
-use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
+use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck, postgresql_unit};
 use cman_io::{clock, control_group::ControlGroup};
 use cman_reports::{Content, ServiceReport};
 use cman_service::{Action, Input, Service, details::Details, drbd::DrbdInput, keeper::ProbeKind};
@@ -76,7 +78,10 @@ pub(crate) struct Slot {
     /// reason is logged only when it changes.
     refusal: String,
     /// Present if the service uses DRBD.
-    pub(crate) drbd: Option<CopyIo>,
+    drbd: Option<CopyIo>,
+    /// Present if the service is a replicated PostgreSQL.
+    database: Option<Worker>,
+    copy_requests: CopyRequests,
     /// What the other nodes have been told about the service, besides its state.
     details: Details,
     details_bulletin: Bulletin,
@@ -100,8 +105,16 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    pub(crate) fn new(number: u64, service: Service, left_over: Option<UnitSet>) -> Result<Self> {
+    pub(crate) fn new(
+        number: u64,
+        service: Service,
+        left_over: Option<UnitSet>,
+        outbox: &Outbox,
+    ) -> Result<Self> {
+        let start_worker = |instance| Worker::start(number, instance, outbox.clone());
         Ok(Self {
+            database: service.work().postgresql().map(start_worker).transpose()?,
+            copy_requests: CopyRequests::default(),
             number,
             lock: LockName::of_service(&service.work().name)?,
             drbd: service.work().drbd().map(|resource| CopyIo::new(number, resource)),
@@ -145,16 +158,14 @@ impl Slot {
         self.details_bulletin = Bulletin::default();
         self.log_reading = None;
         self.grant = None;
-        if let Some(drbd) = &mut self.drbd {
-            drbd.disconnect();
-        }
+        self.copy_requests = CopyRequests::default();
         self.service.handle(now, Input::Disconnected);
     }
 
     /// Passes on an event, if it concerns one of this service's requests.
     pub(crate) fn on_lock_event(&mut self, now: Instant, event: &LockEvent) {
-        if let Some(input) = self.drbd.as_ref().and_then(|drbd| drbd.input_for(event)) {
-            self.service.handle(now, Input::Drbd(input));
+        if let Some(input) = self.copy_requests.input_for(event) {
+            self.service.handle(now, Input::Copy(input));
         }
         if self.request != Some(event.id) {
             return;
@@ -335,10 +346,12 @@ impl Slot {
                 self.order(Order::Forget, resources);
             }
             Action::RunCheck(ServiceCheck { command, port, timeout, .. }) => {
+                let mut units = UnitSet::of(&self.service).units;
+                units.extend(work.postgresql().map(postgresql_unit));
                 let check = self
                     .new_check(command, port, timeout)
                     .with_mounts(self.service.directories())
-                    .with_units(&UnitSet::of(&self.service).units);
+                    .with_units(&units);
                 if self.check.start(check, resources.next_number(), &resources.outbox).is_err() {
                     self.report_no_result(ProbeKind::Check);
                 }
@@ -360,7 +373,12 @@ impl Slot {
             Action::CancelReadyCheck => self.ready_check.cancel(),
             Action::Drbd(action) => {
                 if let Some(drbd) = &mut self.drbd {
-                    drbd.perform(action, resources);
+                    drbd.perform(action, &resources.outbox);
+                }
+            }
+            Action::Postgresql(task) => {
+                if let Some((worker, pair)) = self.database.as_ref().zip(self.service.pair()) {
+                    worker.perform(task, &pair.replication)?;
                 }
             }
             Action::Log(text) => self.log(&text),
@@ -419,6 +437,7 @@ impl Slot {
             (Action::Describe(state), Some(id)) => {
                 drop(session.amend(id, ServiceReport::Holder(state).to_payload()));
             }
+            (Action::Copy(action), _) => self.copy_requests.perform(action, session),
             (Action::Warn(warnings), _) => {
                 self.change_details(session, |details| details.set_warnings(warnings));
             }

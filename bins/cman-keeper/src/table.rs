@@ -19,7 +19,7 @@ use cman_client::{
     Socket,
     locks::{ListedLock, LockName, LockScope, LockWatch},
 };
-use cman_service::{Peers, drbd::PartnerView, keeper::Notices, reports::Reports};
+use cman_service::{Peers, copies::PartnerView, keeper::Notices, reports::Reports};
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -33,7 +33,7 @@ use std::{
 pub(crate) struct TableView {
     /// What the nodes report about each service.
     pub(crate) peers: BTreeMap<LockName, Peers>,
-    /// What the other node of each service with DRBD reports about its copy.
+    /// What the other node of each service with replicated data reports about its copy.
     pub(crate) partners: BTreeMap<String, PartnerView>,
     pub(crate) notices: Notices,
 }

@@ -120,7 +120,7 @@ pub use services::{
     ADDRESSES_MAX, GENERATED_PREFIX, OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICES_MAX,
     ServiceAddress, ServiceCheck, ServiceConfig, settings as service_settings,
 };
-pub use steps::{Agent, Mount, STEPS_MAX, Step};
+pub use steps::{Agent, Mount, STEPS_MAX, Step, postgresql_unit};
 pub use template::{escape, fits_into_xml, template};
 pub use text::shown;
 pub use value::{attribute, written_name};

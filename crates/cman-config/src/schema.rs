@@ -211,6 +211,7 @@ static SERVICE: Element = Element {
         Checked(&MOUNT),
         Checked(&UNIT),
         Checked(&AGENT),
+        Checked(&POSTGRESQL),
     ],
     ..REPEATED
 };
@@ -232,6 +233,9 @@ static ADDRESS: Element =
     Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..REPEATED };
 
 static DRBD: Element = Element { name: "drbd", attributes: &[("resource", Read)], ..REPEATED };
+
+static POSTGRESQL: Element =
+    Element { name: "postgresql", attributes: &[("instance", Read)], ..REPEATED };
 
 static MOUNT: Element = Element {
     name: "mount",

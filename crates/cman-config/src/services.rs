@@ -46,6 +46,11 @@ pub struct ServiceConfig {
     /// The node whose copy of the DRBD resource an operator has given up. That node may believe
     /// that it has the latest data, so it does not start the service on its own (DR-08).
     pub discarded_copy: Option<NodeId>,
+    /// Only a copy of its PostgreSQL data with this number may be used. The number rises when an
+    /// operator chooses one of the copies (PG-08). It is 0 in any other service.
+    pub generation: u64,
+    /// The password with which its two instances of PostgreSQL log in to each other.
+    pub replication_password: String,
     /// How its health is checked.
     pub check: Option<ServiceCheck>,
     /// The check that a node must pass to be a candidate for a failover.
@@ -125,11 +130,11 @@ impl ServiceConfig {
     }
 
     /// The systemd unit that starts all steps. If the only step is a unit, it is that unit.
-    /// Otherwise it is a generated target.
+    /// Otherwise it is a generated target. PostgreSQL needs none, because it runs on both nodes.
     #[must_use]
     pub fn unit(&self) -> Option<String> {
         match self.steps.as_slice() {
-            [] => None,
+            [] | [Step::Postgresql(_)] => None,
             [Step::Unit(unit)] => Some(unit.clone()),
             _ => Some(Self::target_of(&self.name)),
         }
@@ -147,11 +152,22 @@ impl ServiceConfig {
         self.steps.iter().find_map(Step::drbd)
     }
 
-    /// A service with DRBD names the two nodes that have a copy of its data. Returns the one that
-    /// is not `node`, or `None` if `node` has no copy.
+    /// Its replicated instance of PostgreSQL, if it has one.
+    #[must_use]
+    pub fn postgresql(&self) -> Option<&str> {
+        self.steps.iter().find_map(Step::postgresql)
+    }
+
+    /// Whether each of its two nodes has a copy of its data.
+    #[must_use]
+    pub fn has_copies(&self) -> bool {
+        self.drbd().is_some() || self.postgresql().is_some()
+    }
+
+    /// Returns the node that has the other copy of its data, or `None` if `node` has no copy.
     #[must_use]
     pub fn partner_of(&self, node: NodeId) -> Option<NodeId> {
-        if self.drbd().is_none() || !self.nodes.contains(&node) {
+        if !self.has_copies() || !self.nodes.contains(&node) {
             return None;
         }
         self.nodes.iter().copied().find(|other| *other != node)

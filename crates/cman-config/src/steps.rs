@@ -1,4 +1,4 @@
-//! The steps of a service: a DRBD resource, mounts, systemd units and OCF agents.
+//! The steps of a service: a DRBD resource, mounts, systemd units, OCF agents, or PostgreSQL.
 //!
 //! The node that runs a service starts its steps in order, and stops them in reverse.
 
@@ -21,6 +21,15 @@ pub enum Step {
     Agent(Agent),
     /// The name of a DRBD resource, which is primary on the node that runs the service.
     Drbd(String),
+    /// An instance of PostgreSQL, such as `17/main`. It is the primary on the node that runs the
+    /// service, and a synchronous standby on the other one. A service has no other step then.
+    Postgresql(String),
+}
+
+/// The systemd unit of an instance of PostgreSQL.
+#[must_use]
+pub fn postgresql_unit(instance: &str) -> String {
+    format!("postgresql@{}.service", instance.replace('/', "-"))
 }
 
 /// A file system on a block device.
@@ -78,7 +87,7 @@ impl Agent {
 
 impl Step {
     /// The names of the elements and options for steps.
-    pub const KINDS: [&str; 4] = ["drbd", "mount", "unit", "agent"];
+    pub const KINDS: [&str; 5] = ["drbd", "mount", "unit", "agent", "postgresql"];
 
     /// Its entry in [`Self::KINDS`].
     #[must_use]
@@ -88,6 +97,7 @@ impl Step {
             Self::Unit(_) => "unit",
             Self::Agent(_) => "agent",
             Self::Drbd(_) => "drbd",
+            Self::Postgresql(_) => "postgresql",
         }
     }
 
@@ -116,12 +126,20 @@ impl Step {
         if let Self::Drbd(resource) = self { Some(resource) } else { None }
     }
 
+    /// Its instance of PostgreSQL, if it is one.
+    #[must_use]
+    pub fn postgresql(&self) -> Option<&str> {
+        if let Self::Postgresql(instance) = self { Some(instance) } else { None }
+    }
+
     /// Whether both steps manage the same resource, as far as their configuration shows.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Mount(a), Self::Mount(b)) => a.device == b.device || a.directory == b.directory,
             (Self::Agent(a), Self::Agent(b)) => a.without_labels() == b.without_labels(),
+            (Self::Postgresql(instance), Self::Unit(unit))
+            | (Self::Unit(unit), Self::Postgresql(instance)) => postgresql_unit(instance) == *unit,
             _ => self == other,
         }
     }
@@ -134,6 +152,7 @@ impl fmt::Display for Step {
             Self::Unit(unit) => f.write_str(unit),
             Self::Agent(agent) => write!(f, "agent {}", agent.name),
             Self::Drbd(resource) => write!(f, "drbd {resource}"),
+            Self::Postgresql(instance) => write!(f, "PostgreSQL {instance}"),
         }
     }
 }

@@ -14,7 +14,7 @@ use cman_ipc::{
 };
 use cman_node::{NodeStatus, Status};
 use cman_replicated::fencing::{FenceRecord, Mark};
-use cman_service::{drbd, status::narrow_places};
+use cman_service::{copies, status::narrow_places};
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::planned;
 
@@ -74,7 +74,7 @@ pub fn redundancy(
         let may_start = |node| !needs_fencing || (!is_held_back && !lacks_storage(node));
         // These calls remove the nodes that could not start the service now from its candidates.
         narrow_places(places, service, locks, may_start);
-        drbd::narrow_places(places, service, locks);
+        copies::narrow_places(places, service, locks);
     }
     facts
 }

@@ -1,16 +1,20 @@
-//! Sets and removes the attribute `discarded_copy` of a service (DR-08).
+//! Records that an operator has given up one of the two copies of a service's data (DR-08, PG-08).
 //!
-//! A service on DRBD has a copy of its data on each of two nodes. If the only current copy is lost,
-//! the operator can accept the loss of data and continue with the other copy. The attribute names
-//! the node whose copy was given up, so that this copy does not count as current if the node
-//! returns.
+//! If the only current copy is lost, the operator can accept the loss of data and continue with the
+//! other copy. The lost copy must not count as current if its node returns. With DRBD, the
+//! attribute `discarded_copy` names that node. With PostgreSQL, the attribute `generation` rises,
+//! and only the chosen copy gets the new number.
 
 use crate::{
     draft::{Draft, Edited},
     error::EditError,
+    find,
     services::find_service,
 };
-use cman_config::{EditableFile, service_settings::DISCARDED_COPY};
+use cman_config::{
+    EditableFile,
+    service_settings::{DISCARDED_COPY, GENERATION},
+};
 
 /// Gives up the copy on `node`. `wall_seconds` is the current time, in seconds since 1970.
 ///
@@ -27,13 +31,21 @@ pub fn discard_copy(
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
-    draft.set(find_service(file, root, service)?, DISCARDED_COPY.name, node);
-
+    let service = find_service(file, root, service)?;
     let next = draft.next_version(root)?;
     // A version above the clock is probably a date, such as 2027010201. Such versions grow in large
     // steps, so the whole time is added to get ahead of them.
     let version =
         if next <= wall_seconds { wall_seconds } else { next.saturating_add(wall_seconds) };
+
+    if find::child(service, "postgresql").is_some() {
+        // The absent node may know a generation that this one has missed, so the clock counts here
+        // too.
+        let old: u64 = find::value(service, GENERATION.name).unwrap_or("").parse().unwrap_or(0);
+        draft.set(service, GENERATION.name, old.saturating_add(1).max(wall_seconds));
+    } else {
+        draft.set(service, DISCARDED_COPY.name, node);
+    }
     draft.finish_as(root, version)
 }
 

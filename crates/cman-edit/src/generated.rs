@@ -16,7 +16,7 @@ use crate::{
 };
 use cman_config::{
     EditableFile, Location,
-    service_settings::{DISCARDED_COPY, SPREAD_ORDER},
+    service_settings::{DISCARDED_COPY, GENERATION, REPLICATION_PASSWORD, SPREAD_ORDER},
     shown,
 };
 use roxmltree::Node;
@@ -49,9 +49,9 @@ pub fn fill_in_generated(
     for service in find::listed(root, "services", "service") {
         let name = find::value(service, "name").unwrap_or("");
         let Ok(old) = find_service(present, old_root, name) else { continue };
-        // cman writes these two: the nodes that it has chosen for the service, and the node whose
-        // DRBD copy was given up.
-        for setting in [&SPREAD_ORDER, &DISCARDED_COPY] {
+        // cman writes these: the nodes that it has chosen for the service, and what it needs for
+        // the two copies of replicated data.
+        for setting in [&SPREAD_ORDER, &DISCARDED_COPY, &GENERATION, &REPLICATION_PASSWORD] {
             if let Some(value) = find::value(old, setting.name) {
                 draft.set(service, setting.name, value);
             }

@@ -110,6 +110,7 @@ fn step_element(step: &Step) -> Element {
     match step {
         Step::Unit(unit) => element.with("name", unit),
         Step::Drbd(resource) => element.with("resource", resource),
+        Step::Postgresql(instance) => element.with("instance", instance),
         Step::Mount(mount) => element
             .with("device", &mount.device)
             .with("directory", &mount.directory)

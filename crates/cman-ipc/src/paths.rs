@@ -53,6 +53,9 @@ pub const SERVICES_DIR: &str = cman_types::service_record::DIRECTORY;
 /// The socket on which the keeper of services answers the fence-peer handler of DRBD, in the run
 /// directory; mode 0600.
 pub const DRBD_SOCKET: &str = "drbd";
+
+/// The drop-in with which the unit of a replicated PostgreSQL starts only as a standby.
+pub const STANDBY_DROP_IN: &str = "cman-standby.conf";
 /// The prefix of the files with which the keeper registers a service with the guard.
 pub const GUARDED_SERVICE_PREFIX: &str = "service-";
 /// In the guard's list of programs, this marks one that was still running when its node turned out

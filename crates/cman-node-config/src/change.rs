@@ -7,6 +7,7 @@
 //! A service runs on the node that holds its cluster-wide lock, the *holder*. Its *work* is what
 //! runs under that lock: its IP addresses and its *steps*, such as mounts and systemd units.
 
+mod databases;
 mod dropped_nodes;
 mod new_work;
 mod refusal;
@@ -17,7 +18,7 @@ mod tests;
 use cman_config::{Config, Step};
 use cman_replicated::locks::ServiceHolders;
 use cman_service::{
-    drbd,
+    copies,
     reports::{self, Holder, Report},
 };
 use core::net::IpAddr;
@@ -72,6 +73,7 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     dropped_nodes::check(old, new, holders)?;
     stop_times::check(old, new, holders)?;
     check_discarded_copies(old, new, holders)?;
+    databases::check(old, new, holders)?;
     check_units(old, new)?;
     check_source_agents(old, new)?;
 
@@ -98,7 +100,7 @@ fn check_discarded_copies(
                 && later.nodes.contains(&node)
                 && later.discarded_copy.is_none()
         });
-        let copies = drbd::copies(service, &holders.listed);
+        let copies = copies::of(service, &holders.listed);
         if is_trusted_again && copies.iter().any(|copy| copy.node == node && !copy.is_in_sync()) {
             let service = service.name.clone();
             let node = old.node_name(node);

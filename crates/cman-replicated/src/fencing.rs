@@ -93,6 +93,7 @@
 //! | `memory`, `writers` | what is stored, and how it returns into the live state |
 //! | `persistence` | writes the memory, and waits for the disks of the others |
 //! | `trust` | decides whether the stored records are up to date |
+//! | `seizures` | stores that the copy lock of an absent node was taken away |
 //! | `blockade` | notices that the others wait for the disk of this node |
 //! | `guard_waits` | measures the time that the guards of absent nodes have had |
 //! | `clients` | requests of this node's clients, and their timeouts |
@@ -112,6 +113,7 @@ mod persistence;
 mod presence;
 mod queries;
 mod record;
+mod seizures;
 mod state_machine;
 pub mod storage_checks;
 mod trust;

@@ -324,6 +324,9 @@ impl ReplicatedState {
         let known_fencing = self.fenced(self.locks.me).cloned();
         self.fencing.on_synced(all);
         self.follow_fencing();
+        if let Some(epoch) = self.last_missed_seizure(self.epoch) {
+            self.locks.void_locks_before(epoch);
+        }
         if has_missed_quorum {
             self.report_return(missed_grants, known_fencing.as_ref());
         }

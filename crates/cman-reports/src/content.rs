@@ -17,9 +17,7 @@ pub enum Topic {
     Service = 1,
     /// What else a node tells about a service, such as its warnings.
     ServiceDetails = 2,
-    /// The request for a lock that proves that a copy of mirrored data is up to date.
-    CopyLock = 3,
-    /// The state of such a copy.
+    /// The state of one of the two copies of a service's data.
     CopyReport = 4,
     /// A question from a command to the programs that run the services.
     Question = 5,

@@ -6,6 +6,7 @@
 //! *trial* asks whether a change would work, before it is written into the configuration.
 
 use crate::{
+    postgresql::InstanceFacts,
     steps::Trial,
     units::{Composition, Remark},
 };
@@ -46,6 +47,12 @@ pub enum Question {
     AcceptDisk { service: String, node: u32 },
     /// Does the node have a process with this name, or a program that would have it?
     Process(String),
+    /// Could this instance of PostgreSQL be one of a pair? The node with the id `source` has the
+    /// data.
+    Database { instance: String, source: u32 },
+    /// The service of this instance of PostgreSQL has been removed. The node with the id `heir`
+    /// makes its copy an ordinary database, and any other node stops its copy (PG-09).
+    DissolvePair { instance: String, heir: u32 },
 }
 
 impl Content for Question {
@@ -113,6 +120,8 @@ pub enum Line {
     UnusedMount(#[serde(serialize_with = "clause")] String),
     /// The node has connected to the service at this address.
     Connected(SocketAddr),
+    /// What has to be compared between the two instances of a PostgreSQL pair.
+    Database(InstanceFacts),
 }
 
 /// The answer to [`Question::Describe`]: the units in the order in which they start, and remarks.

@@ -10,7 +10,8 @@
 //! |---|---|
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
-//! | [`drbd`] | whether this node's copy of mirrored data has every acknowledged write |
+//! | [`copies`] | whether this node's copy of replicated data has every acknowledged write |
+//! | [`drbd`], [`postgresql`] | the two kinds of such copies |
 //! | [`generation`] | whether a disk has the data that the service last wrote |
 //! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
@@ -28,6 +29,7 @@
 
 pub mod balance;
 pub mod check_result;
+pub mod copies;
 pub mod details;
 pub mod drbd;
 pub mod generation;
@@ -35,6 +37,7 @@ pub mod inquiry;
 pub mod keeper;
 pub mod mount_table;
 pub mod placement;
+pub mod postgresql;
 pub mod repetitions;
 pub mod reports;
 pub mod sides;

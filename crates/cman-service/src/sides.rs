@@ -7,7 +7,7 @@
 //! the same result without being able to talk to each other.
 
 use crate::{
-    drbd,
+    copies,
     reports::{Report, Reports},
 };
 use cman_config::{NodeConfig, Parsed};
@@ -30,7 +30,7 @@ pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool
         // A DRBD primary whose own disk has failed looks healthy, but only thanks to its partner.
         // So a node counts only if its own copy of the data is current, or nothing is known about
         // it.
-        let copies = drbd::copies(service, locks).into_iter();
+        let copies = copies::of(service, locks).into_iter();
         let needs_partner: NodeSet = copies
             .filter(|copy| !matches!(copy.state, CopyState::Current | CopyState::Unknown))
             .map(|copy| copy.node)

@@ -10,7 +10,7 @@
 mod tests;
 
 use crate::{
-    details, drbd,
+    copies, details,
     reports::{self, Holder, Report, Reports, Role},
 };
 use cman_config::{Config, Fencing, NodeConfig, ServiceConfig};
@@ -145,7 +145,7 @@ impl ClusterFacts<'_> {
             obstacles,
             outlook,
             failures,
-            copies: drbd::copies(service, self.locks),
+            copies: copies::of(service, self.locks),
         }
     }
 

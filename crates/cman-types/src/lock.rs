@@ -5,7 +5,7 @@
 //! from the network. The program that holds the lock, its *keeper*, then has to stop that work, and
 //! the next holder has to wait until it has certainly stopped.
 
-use crate::text::escape_control;
+use crate::{NodeId, text::escape_control};
 use core::{error::Error, fmt, str::FromStr, time::Duration};
 use std::sync::Arc;
 
@@ -29,6 +29,9 @@ pub const SERVICE_PREFIX: &str = "service/";
 /// The prefix of the locks that cman uses for its own coordination, and hides from users. They
 /// cannot collide with the lock of a service, because no service may have such a name.
 pub const INTERNAL_PREFIX: &str = "service/?/";
+
+/// The prefix of the internal locks that concern the two copies of a service's data (DR-04).
+pub const COPY_PREFIX: &str = "service/?/copy/";
 
 /// The name of a lock: printable text of 1 to [`LockName::SIZE_MAX`] bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -69,6 +72,22 @@ impl LockName {
     /// Fails if the key is too long, or not printable text.
     pub fn internal(key: &str) -> Result<Self, BadLockName> {
         Self::new(format!("{INTERNAL_PREFIX}{key}"))
+    }
+
+    /// Returns the name of the *copy lock* by which the node `owner` proves that its copy of a
+    /// service's data has missed no write (DR-04).
+    ///
+    /// # Errors
+    /// Fails if the name of the service is too long, or not printable text.
+    pub fn of_copy(service: &str, owner: NodeId) -> Result<Self, BadLockName> {
+        Self::new(format!("{COPY_PREFIX}{owner}/{service}"))
+    }
+
+    /// Returns the service and the owner, if this is a copy lock.
+    #[must_use]
+    pub fn copy(&self) -> Option<(&str, NodeId)> {
+        let (owner, service) = self.0.strip_prefix(COPY_PREFIX)?.split_once('/')?;
+        Some((service, NodeId::new(owner.parse().ok()?)?))
     }
 
     /// Whether cman uses this lock for its own coordination, and hides it from users.
@@ -244,7 +263,7 @@ impl From<Vec<u8>> for Payload {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum MoveTarget {
     /// To this node.
-    Node(crate::NodeId),
+    Node(NodeId),
     /// To any other node, which is chosen by the rank of its request.
     Elsewhere,
     /// To the node that requests the move, if its rank is lower than that of the holder.

@@ -120,8 +120,10 @@ impl Runner {
             (Operation::Probe | Operation::Monitor, Step::Drbd(name)) => {
                 drbd::find(self.resource(name))
             }
-            // A step that is a systemd unit has no trace, so `stop` does nothing for it.
-            (Operation::Stop, _) | (_, Step::Unit(_)) => self.stop().map(|()| Finding::Stopped),
+            // The remaining steps have no trace, so `stop` does nothing for them.
+            (Operation::Stop, _) | (_, Step::Unit(_) | Step::Postgresql(_)) => {
+                self.stop().map(|()| Finding::Stopped)
+            }
         };
         finding.unwrap_or_else(|problem| Finding::Problem(one_line(&problem)))
     }
@@ -177,7 +179,7 @@ impl Runner {
             Step::Mount(mount) => self.start_mount(mount),
             Step::Agent(agent) => self.start_agent(agent),
             Step::Drbd(name) => self.start_drbd(name),
-            Step::Unit(_) => Ok(()),
+            Step::Unit(_) | Step::Postgresql(_) => Ok(()),
         };
         if let Err(problem) = result {
             let problem = one_line(&problem);
@@ -262,7 +264,7 @@ impl Runner {
             Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),
             Step::Agent(agent) => self.stop_agent(agent, &trace),
             Step::Drbd(name) => drbd::demote(self.resource(name)),
-            Step::Unit(_) => Ok(()),
+            Step::Unit(_) | Step::Postgresql(_) => Ok(()),
         };
         let result = result.map_err(|problem| one_line(&problem));
 

@@ -50,7 +50,7 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
                 }
                 return problems.iter().map(|problem| format!("{title}: {problem}")).collect();
             }
-            Step::Unit(_) => continue,
+            Step::Unit(_) | Step::Postgresql(_) => continue,
         };
 
         match finding.unwrap_or_else(Finding::Problem) {

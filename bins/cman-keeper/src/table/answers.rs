@@ -9,6 +9,7 @@ use crate::{
     PROGRAM, Result, generations,
     inbox::{Message, Outbox},
     network::Network,
+    postgresql,
     units::{Command, Subject, Units},
 };
 use cman_client::{
@@ -20,7 +21,7 @@ use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_reports::Content;
 use cman_service::{
     Input,
-    drbd::DrbdInput,
+    copies::CopyInput,
     inquiry::{Answer, Line, Question},
     times::ANSWER_TIME_MAX,
 };
@@ -151,10 +152,22 @@ impl<'a> Answers<'a> {
             Question::MountUse(service) => {
                 examine_in_thread(reply, move || examinations::mount_use(&run_dir, &service))?;
             }
+            Question::Database { instance, source } => {
+                let is_source = source == self.own_node.get();
+                examine_in_thread(reply, move || Ok(postgresql::try_out(&instance, is_source)?))?;
+            }
+            Question::DissolvePair { instance, heir } => {
+                let is_heir = heir == self.own_node.get();
+                examine_in_thread(reply, move || {
+                    let end = if is_heir { postgresql::make_ordinary } else { postgresql::retire };
+                    end(&instance)?;
+                    Ok(Vec::new())
+                })?;
+            }
             Question::Retry(service) => order(service, Input::Retry, reply),
             Question::Restart(service) => order(service, Input::Restart, reply),
             Question::AcceptLoss { service, node } if node == self.own_node.get() => {
-                order(service, Input::Drbd(DrbdInput::AcceptLoss), reply);
+                order(service, Input::Copy(CopyInput::AcceptLoss), reply);
             }
             Question::AcceptDisk { service, node } if node == self.own_node.get() => {
                 match generations::accept(&run_dir, &service) {

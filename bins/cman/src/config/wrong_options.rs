@@ -47,7 +47,7 @@ fn text(content: &[u8], problems: &Diagnostics) -> String {
 fn option_of(place: (&str, &str)) -> Option<String> {
     let option = match place {
         ("service", attribute) if attribute != "name" => &service_option(attribute),
-        (element @ ("address" | "drbd" | "mount" | "unit" | "agent"), _) => {
+        (element @ ("address" | "drbd" | "mount" | "unit" | "agent" | "postgresql"), _) => {
             &service_option(element)
         }
         ("clusternode", "nodeid") => "--id",

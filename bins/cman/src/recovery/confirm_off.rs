@@ -50,7 +50,7 @@ pub(crate) struct Declaration<'a> {
     /// all executed afterwards.
     plan: Plan,
     view_timeout: Duration,
-    drbd_services: Vec<String>,
+    replicated_services: Vec<String>,
 }
 
 impl<'a> Declaration<'a> {
@@ -79,8 +79,8 @@ impl<'a> Declaration<'a> {
         waits::until(common, deadline, |text| progress.line(text), has_noticed)?;
 
         let plan = situation::read(common)?.plan(named, purpose).map_err(refusal)?;
-        let drbd_services = situation::drbd_services(common)?;
-        Ok(Self { common, named, purpose, plan, view_timeout, drbd_services })
+        let replicated_services = situation::replicated_services(common)?;
+        Ok(Self { common, named, purpose, plan, view_timeout, replicated_services })
     }
 
     /// Whether there is anything to do. There is not if this node has quorum, and the named nodes
@@ -94,7 +94,7 @@ impl<'a> Declaration<'a> {
         let effect = if self.plan.for_quorum.is_empty() {
             "Their services start elsewhere without fencing.".to_owned()
         } else {
-            effect_of_forced_quorum(&self.drbd_services)
+            effect_of_forced_quorum(&self.replicated_services)
         };
         format!(
             "You declare that these nodes are off: {}. {effect} If one of them runs, both sides \
@@ -192,15 +192,15 @@ impl<'a> Declaration<'a> {
     }
 }
 
-/// Describes the risks of getting quorum without the absent nodes. One concerns DRBD: while this
+/// Describes the risks of getting quorum without the absent nodes. One concerns replicated data: while this
 /// node was away, a service may have been forced to start without its copy of the data. This node
 /// cannot know that, and would use its outdated copy (DR-08).
-fn effect_of_forced_quorum(drbd_services: &[String]) -> String {
+fn effect_of_forced_quorum(replicated_services: &[String]) -> String {
     let mut effect =
         "This node gets quorum without them, starts their services, and may lack what \
                       they did last."
             .to_owned();
-    for name in drbd_services {
+    for name in replicated_services {
         effect += &format!(
             " If {name} was started there with --accept-data-loss, this node may start it with \
              the old copy, and every write since then is lost."

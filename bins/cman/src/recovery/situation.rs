@@ -70,8 +70,8 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
 }
 
 /// The names of the services that use DRBD.
-pub(super) fn drbd_services(common: &Common) -> Result<Vec<String>, Failure> {
+pub(super) fn replicated_services(common: &Common) -> Result<Vec<String>, Failure> {
     let text = common.connect_admin()?.configuration()?;
     let services = cman_config::parse("cluster.conf", &text)?.config.services.into_iter();
-    Ok(services.filter(|service| service.drbd().is_some()).map(|service| service.name).collect())
+    Ok(services.filter(|service| service.has_copies()).map(|service| service.name).collect())
 }

@@ -1,10 +1,10 @@
-//! Lets an operator start a DRBD service with data that is out of date (DR-08).
+//! Lets an operator start a service with replicated data that is out of date (DR-08, PG-08).
 //!
 //! Such a service has a *copy* of its data on each of two nodes, and normally starts only with a
 //! copy that has missed no write. If the node with that copy is gone for good, the operator can run
-//! `cman service start --accept-data-loss NODE`. That marks the other copy as given up in the
-//! configuration, and lets `NODE` start the service once. A later `cman service start` removes the
-//! mark if DRBD has resynchronized that copy by then.
+//! `cman service start --accept-data-loss NODE`. That records in the configuration that the other
+//! copy is given up, and lets `NODE` start the service. With DRBD, a later `cman service start`
+//! removes that record if the copy has been resynchronized by then.
 //!
 //! The states of the copies are reported by the *keepers*, the programs that run the services on
 //! each node.
@@ -18,6 +18,7 @@ use cman_config::ServiceConfig;
 use cman_overview::time;
 use cman_service::inquiry::Question;
 use cman_tool_support::Failure;
+use cman_types::NodeId;
 use std::time::{Duration, Instant};
 
 /// How long a keeper's report may lag behind DRBD. It reads the state once a second, and on a busy
@@ -53,25 +54,36 @@ impl Services<'_> {
         let wall_seconds = cman_io::clock::wall().as_secs();
         self.change(|file| cman_edit::discard_copy(file, name, &choice.partner, wall_seconds))?;
 
-        // The keeper must have seen that change before it gets the permission to start. It answers
-        // the first question once it has this version of the configuration.
         let id = choice.copy.node;
+        if !self.choose_copy(name, id)? {
+            let partner = &choice.partner;
+            return Err(Failure::new(
+                format!(
+                    "cman-services on {node} does not answer, so {name} was not started. No data \
+                     has been lost yet, but the copy on {partner} is marked as given up, so \
+                     {partner} cannot start {name} alone."
+                ),
+                "See `systemctl status cman-services` there, and repeat the command.",
+            ));
+        }
+        if service.postgresql().is_some() {
+            self.await_current_copy(find(&self.configuration()?, name)?, id)?;
+        }
+        Ok(())
+    }
+
+    /// Tells the keeper of a node that its copy has been chosen. Returns whether it has answered.
+    pub(super) fn choose_copy(&self, name: &str, id: NodeId) -> Result<bool, Failure> {
+        // The keeper must have seen the change of the configuration before it gets the permission
+        // to start. It answers the first question once it has this version.
         let version = Question::Version(self.configuration()?.config_version);
         for question in [version, Question::AcceptLoss { service: name.to_owned(), node: id.get() }]
         {
             if inquiry::ask(self.common, &[id], &question)?.is_empty() {
-                let partner = &choice.partner;
-                return Err(Failure::new(
-                    format!(
-                        "cman-services on {node} does not answer, so {name} was not started. No \
-                         data has been lost yet, but the copy on {partner} is marked as given up, \
-                         so {partner} cannot start {name} alone."
-                    ),
-                    "See `systemctl status cman-services` there, and repeat the command.",
-                ));
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Removes the mark from a copy that was given up, once that copy is in sync again.
@@ -148,7 +160,7 @@ impl Choice {
             }
             _ => {
                 return refuse(
-                    format!("Service {name} does not use DRBD."),
+                    format!("Service {name} has no replicated data."),
                     "Leave the option out.",
                 );
             }
@@ -174,8 +186,9 @@ impl Choice {
         }
         if copy.state != CopyState::OutOfDate {
             let reason = match copy.state {
-                CopyState::Unknown => "that node is off, or DRBD is down there",
+                CopyState::Unknown => "that node is off, or the data cannot be used there",
                 CopyState::DiskFailed => "its disk has failed",
+                CopyState::Resynchronizing => "it is still catching up, or starting",
                 _ => "it is incomplete",
             };
             return refuse(format!("The copy on {node} cannot be used: {reason}."), &see_why);
@@ -192,7 +205,7 @@ impl Choice {
         format!(
             "This starts {service} with the copy on {node}. Every write that {partner} has \
              acknowledged {since} will be lost, and the copy on {partner} will have to be \
-             overwritten. If {partner} can come back with its disk, wait for it instead."
+             replaced. If {partner} can come back with its disk, wait for it instead."
         )
     }
 }
@@ -201,7 +214,6 @@ impl Choice {
 mod tests {
     use super::*;
     use cman_client::ipc::copies::CopyLink;
-    use cman_types::NodeId;
 
     fn copy(state: CopyState, link: CopyLink) -> DataCopy {
         DataCopy { state, link, ..DataCopy::unknown(NodeId::new(1).unwrap()) }

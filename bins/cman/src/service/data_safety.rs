@@ -85,10 +85,7 @@ impl Services<'_> {
             self.refuse_enabled_elsewhere(old, service, config, snapshot)?;
         }
 
-        // A mount, an agent or DRBD is there to move the data, and cannot be used without fencing.
-        let has_only_units = service.steps.iter().all(|step| step.unit().is_some());
-        let can_move = config.nodes.iter().filter(|node| service.is_meant_for(node)).count() > 1;
-        if !has_only_units || !can_move {
+        if !has_only_movable_units(service, config) {
             return Ok(None);
         }
 
@@ -114,8 +111,29 @@ impl Services<'_> {
             format!(
                 "Service {name} keeps data in {}, and cman copies no data. After a failover, the \
                  service continues with whatever the other node has there. To take the data along, \
-                 put it on a disk with `--mount`.",
+                 put it on a disk with `--mount`, or use `--postgresql` for such a database.",
                 listed(&Vec::from_iter(local_state))
+            )
+        }))
+    }
+
+    /// Says that a service takes no data along, if it has only units, and none of them needs a
+    /// mount. A program that replicates by itself would otherwise seem to be under cman's care.
+    pub(super) fn remark_about_data(&self, name: &str) -> Result<Option<String>, Failure> {
+        let config = self.configuration()?;
+        let service = find(&config, name)?;
+        let Some(mut daemon) = self.daemon()? else { return Ok(None) };
+        if service.steps.is_empty() || !has_only_movable_units(service, &config) {
+            return Ok(None);
+        }
+
+        let lines = self.describe_units(service, &config, &Snapshot::read(&mut daemon)?)?;
+        // The operator has been asked about `LocalState` already.
+        let is_known = |line: &Line| matches!(line, Line::NeedsFencing(_) | Line::LocalState(_));
+        Ok((!lines.iter().any(is_known)).then(|| {
+            format!(
+                "Service {name} has no mount, so cman moves no data with it, and cannot tell \
+                 whether a node's data is current."
             )
         }))
     }
@@ -163,6 +181,12 @@ impl Services<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether a service can move, and has no step that is there to take its data along.
+fn has_only_movable_units(service: &ServiceConfig, config: &Config) -> bool {
+    service.steps.iter().all(|step| step.unit().is_some())
+        && config.nodes.iter().filter(|node| service.is_meant_for(node)).count() > 1
 }
 
 /// Fails if a device has different file systems on different nodes (KP-48).

@@ -21,7 +21,7 @@ use cman_overview::{
 };
 use cman_reports::HolderState;
 use cman_service::{
-    drbd,
+    copies,
     reports::{Holder, Reports},
     status::of_removed_service,
 };
@@ -91,9 +91,14 @@ impl Snapshot {
         }
     }
 
-    /// The states of the service's DRBD data, one for each node that has a copy.
+    /// The states of the service's replicated data, one for each node that has a copy.
     pub(super) fn copies(&self, service: &ServiceConfig) -> Vec<DataCopy> {
-        drbd::copies(service, &self.requests)
+        copies::of(service, &self.requests)
+    }
+
+    /// What the keeper of a node reports about its copy.
+    pub(super) fn copy_report(&self, service: &str, node: NodeId) -> Option<copies::Report> {
+        copies::Report::all(service, &self.requests).remove(&node)
     }
 
     pub(super) fn row(&self, service: &str) -> ServiceRow {

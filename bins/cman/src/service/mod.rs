@@ -15,6 +15,7 @@ mod check_trial;
 mod composition;
 mod copies;
 mod data_safety;
+mod database;
 mod drain;
 mod free_address;
 mod inquiry;

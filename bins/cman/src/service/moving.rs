@@ -65,7 +65,7 @@ impl Services<'_> {
         target: Option<NodeId>,
     ) -> Result<(Snapshot, Duration), Failure> {
         let name = service.name.as_str();
-        let before = Snapshot::read(daemon)?;
+        let before = self.await_catching_up(daemon, service)?;
         if let Some(why) = refusal(&before, config, service, target) {
             let advice = if before.is_backing_off(name, target) {
                 format!(

@@ -81,7 +81,7 @@ impl Services<'_> {
         let mut daemon = self.common.connect_admin()?;
         let config = self.configuration()?;
         let service = find(&config, name)?;
-        let mut snapshot = Snapshot::read(&mut daemon)?;
+        let mut snapshot = self.await_catching_up(&mut daemon, service)?;
         let home = healthy_holder(name, &config, &snapshot)?;
         let Route { standbys, skipped, unable } = Route::new(service, home, &config, &snapshot);
         if standbys.is_empty() {
@@ -103,7 +103,7 @@ impl Services<'_> {
             // A new context has a new deadline.
             let mover = Self::new(self.common, self.cluster.clone(), timeout);
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
-            let (after, time) = moved.map_err(|failure| {
+            let (_, time) = moved.map_err(|failure| {
                 failure.then(&format!("The test stopped at the move to {to}."))
             })?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
@@ -112,7 +112,7 @@ impl Services<'_> {
             proof.add_connections(&to, &from, &self.connect_from(previous, service)?);
             self.tell(proof.lines(&to));
             moves.push(Move { from, to, duration_ms: time.as_millis(), proof });
-            snapshot = after;
+            snapshot = mover.await_catching_up(&mut daemon, service)?;
             previous = node;
         }
 

@@ -24,7 +24,7 @@ use crate::{
 };
 use cman_config::{
     Config, ServiceConfig, Step,
-    service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
+    service_settings::{CHECK, FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_reports::HolderState;
@@ -33,7 +33,7 @@ use cman_tool_support::Failure;
 use std::net::IpAddr;
 
 /// Asks the operator to confirm a danger.
-type Confirm<'a> = &'a dyn Fn(&str) -> Result<(), Failure>;
+pub(super) type Confirm<'a> = &'a dyn Fn(&str) -> Result<(), Failure>;
 
 impl Services<'_> {
     pub(crate) fn add(
@@ -68,6 +68,7 @@ impl Services<'_> {
             }
         };
 
+        self.tell(self.remark_about_data(service.name)?);
         self.conclude_start(self.tell_units(answer, service.name)?, service.name)
             .map_err(|failure| self.remove_if_steps_failed(service.name, failure))
     }
@@ -97,7 +98,7 @@ impl Services<'_> {
 
     /// Succeeds without a change if the service exists with the same settings, so that a script can
     /// be run twice. A service that was stopped or moved in the meantime stays as it is.
-    fn add_again(
+    pub(super) fn add_again(
         &self,
         given: &NewService<'_>,
         existing: &ServiceConfig,
@@ -109,11 +110,13 @@ impl Services<'_> {
         let without =
             EditableFile::read(file.name(), &cman_edit::remove_service(&file, name)?.bytes)?;
         let added = preview(&without, &cman_edit::add_service(&without, given)?)?;
-        // These three fields are state that `add` has no options for, so they are not compared.
+        // These fields are state that `add` has no options for, so they are not compared.
         let wanted = ServiceConfig {
             enabled: existing.enabled,
             spread_order: existing.spread_order.clone(),
             discarded_copy: existing.discarded_copy,
+            generation: existing.generation,
+            replication_password: existing.replication_password.clone(),
             ..find(&added, name)?.clone()
         };
         if wanted != *existing {
@@ -310,7 +313,7 @@ fn refuse_other_steps(
 }
 
 /// The configuration after a change that is not made yet.
-fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
+pub(super) fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     wrong_options::refuse(file, &edited.bytes)?;
     Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
 }
@@ -383,15 +386,18 @@ fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> 
 
 /// Refuses an option that would have no effect, because the service lacks a setting that it depends
 /// on.
-fn refuse_unused(
+pub(super) fn refuse_unused(
     given: &NewService<'_>,
     old: Option<&ServiceConfig>,
     unset: &[&str],
 ) -> Result<(), Failure> {
     // Returns the old service if it keeps its value of this setting.
     let kept = |setting: &Setting| if unset.contains(&setting.name) { None } else { old };
+    let has_own_check = given.steps.iter().any(|step| step.postgresql().is_some());
     let will_have = |setting: &Setting| {
-        given.has(setting.name) || kept(setting).is_some_and(|old| setting.is_present_in(old))
+        given.has(setting.name)
+            || (setting.name == CHECK.name && has_own_check)
+            || kept(setting).is_some_and(|old| setting.is_present_in(old))
     };
 
     for setting in Order::Validation.settings() {

@@ -59,6 +59,7 @@ impl<'a> Settings<'a> {
             let key = match setting.kind {
                 Kind::Addresses => "addresses",
                 Kind::Steps => "steps",
+                Kind::Internal => continue,
                 _ => setting.name,
             };
             object[key] = self.json_of(setting);

@@ -15,6 +15,7 @@ use cman_tool_support::Failure;
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
     let step = match kind {
         "drbd" => Ok(Step::Drbd(text.trim().to_owned())),
+        "postgresql" => Ok(Step::Postgresql(text.trim().to_owned())),
         "mount" => mount::parse(text).map(Step::Mount),
         "agent" => agent_option::parse(text).map(Step::Agent),
         _ => unit(text).map(Step::Unit),
@@ -44,7 +45,7 @@ fn unit(text: &str) -> Result<String, Failure> {
 /// `-`.
 pub(super) fn text(step: &Step) -> String {
     match step {
-        Step::Drbd(name) | Step::Unit(name) => name.clone(),
+        Step::Drbd(name) | Step::Postgresql(name) | Step::Unit(name) => name.clone(),
         Step::Mount(given) => mount::text(given),
         Step::Agent(agent) => {
             agent_option::text(agent, |name| agent.marked_secrets().any(|secret| secret == name))

@@ -6,18 +6,22 @@
 use super::composition::names_unit;
 use crate::{
     cluster::commands::unit,
+    submit::Cluster,
     ui::{Answer, json::Schema},
 };
+use cman_client::ipc::paths::STANDBY_DROP_IN;
+use cman_config::postgresql_unit;
 use cman_io::{regular_file, replace_file};
 use cman_service::units::{BLOCK_LIST_FILE, Block, BlockList};
 use cman_tool_support::Failure;
 use cman_verdict::words::listed;
 use serde::Serialize;
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 /// The drop-in that keeps a unit blocked while the package is not installed.
 const KEPT_BLOCK: &str = "zz-cman-removed.conf";
 const UNIT_DIRECTORY: &str = "/etc/systemd/system";
+const KEEPER: &str = "/usr/sbin/cman-services";
 
 #[derive(Serialize)]
 struct Unblocked<'a> {
@@ -28,9 +32,16 @@ struct Unblocked<'a> {
 /// Unblocks the `named` units together with the others of their former services, or all units that
 /// have left their service if none is named.
 pub(crate) fn run(
+    cluster: &Cluster,
     named: &[String],
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
+    if let [name] = named
+        && let Some(instance) = former_standby(name)
+    {
+        return make_ordinary(cluster, &instance, confirm);
+    }
+
     let file = Path::new(BLOCK_LIST_FILE);
     let failed = |error| Failure::new(format!("Cannot change {BLOCK_LIST_FILE}: {error}."), "");
     let old = regular_file::if_exists(fs::read(file)).map_err(failed)?;
@@ -73,6 +84,44 @@ pub(crate) fn run(
     }
     unit::systemctl(&["daemon-reload"])?;
     Ok(Answer::new(format!("Unblocked on this node: {names}.\n"), json))
+}
+
+/// The instance of PostgreSQL with this unit, if it can start only as the standby of a pair.
+fn former_standby(unit: &str) -> Option<String> {
+    let name = unit.strip_suffix(".service").unwrap_or(unit).strip_prefix("postgresql@")?;
+    let instance = name.replacen('-', "/", 1);
+    let drop_ins = Path::new(UNIT_DIRECTORY).join(postgresql_unit(&instance) + ".d");
+    drop_ins.join(STANDBY_DROP_IN).exists().then_some(instance)
+}
+
+/// Makes this node's copy of a former pair an ordinary database (PG-09).
+fn make_ordinary(
+    cluster: &Cluster,
+    instance: &str,
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<Answer, Failure> {
+    // A machine that has left its cluster has no configuration.
+    let file = cluster.configuration().ok().map(|current| current.config);
+    let parsed = file.and_then(|file| cman_config::parse(file.name(), file.bytes()).ok());
+    let mut services = parsed.iter().flat_map(|parsed| &parsed.config.services);
+    if let Some(service) = services.find(|service| service.postgresql() == Some(instance)) {
+        return Err(Failure::new(
+            format!("PostgreSQL {instance} belongs to the service {}.", service.name),
+            "Remove the service first. If this machine has left its cluster, run `cman reset`.",
+        ));
+    }
+
+    confirm(&format!(
+        "PostgreSQL {instance} becomes an ordinary, writable database on this node. This copy may \
+         lack commits that the other node has."
+    ))?;
+    let status = Command::new(KEEPER).args(["make-ordinary", instance]).status();
+    if !status.map_err(|error| Failure::of(format!("Cannot run {KEEPER}: {error}.")))?.success() {
+        return Err(Failure::new(format!("PostgreSQL {instance} could not be released."), ""));
+    }
+    let units = [postgresql_unit(instance)];
+    let text = format!("PostgreSQL {instance} is an ordinary database on this node.\n");
+    Ok(Answer::new(text, Unblocked { schema: Schema, unblocked: &units }))
 }
 
 /// The units that an earlier removal of the package has left blocked.

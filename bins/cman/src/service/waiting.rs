@@ -8,7 +8,11 @@
 
 use super::{Services, listing::Snapshot};
 use crate::ui::deadline::{Deadline, timed_out};
-use cman_client::{Connection, ipc::services::ServiceState, locks::LockScope};
+use cman_client::{
+    Connection,
+    ipc::{copies::CopyState, services::ServiceState},
+    locks::LockScope,
+};
 use cman_config::ServiceConfig;
 use cman_reports::HolderState;
 use cman_service::times::{REQUEST_TIMEOUT, STANDBY_WAIT_MAX};
@@ -139,7 +143,12 @@ impl Goal<'_> {
 
 pub(super) fn has_no_candidate(snapshot: &Snapshot, name: &str) -> bool {
     let status = snapshot.status(name);
-    status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
+    // A copy that is catching up will make its node a candidate.
+    let is_catching_up = status.copies.iter().any(|copy| copy.state == CopyState::Resynchronizing);
+    status.state == ServiceState::Down
+        && status.node.is_none()
+        && status.standby.is_empty()
+        && !is_catching_up
 }
 
 /// Whether the configuration does not want the service to run, and all nodes have followed it.

@@ -14,7 +14,7 @@ use crate::{
 };
 use clap::{ArgGroup, Args, Subcommand};
 use cman_config::{
-    Step,
+    ServiceConfig, Step,
     service_settings::{ADDRESS, NODES},
 };
 use cman_edit::NewService;
@@ -35,7 +35,8 @@ pub(super) enum ServiceVerb {
     /// Add a service: addresses, mounts, systemd units and OCF agents that fail over together
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
                             cman service add web --address 192.0.2.10 --unit nginx\n  \
-                            cman service add db --mount LABEL=db:/srv/db --unit mariadb")]
+                            cman service add db --mount LABEL=db:/srv/db --unit mariadb\n  \
+                            cman service add db --postgresql 17/main --from n1 --address 192.0.2.10")]
     Add(Box<Add>),
     /// Change some settings of a service
     #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \
@@ -69,7 +70,7 @@ pub(super) enum ServiceVerb {
     Start {
         #[command(flatten)]
         service: ServiceArgs,
-        /// Start a DRBD service with the copy on this node, and lose the writes that it lacks
+        /// Start with the copy of the data on this node, and lose the writes that it lacks
         #[arg(long, value_name = "NODE")]
         accept_data_loss: Option<String>,
         /// Start on the disk that this node sees, although the service last wrote to another one
@@ -112,6 +113,9 @@ pub(super) struct WaitOptions {
 pub(super) struct Add {
     #[command(flatten)]
     settings: SettingOptions,
+    /// With `--postgresql`: the node that has the database. The other one gets a copy of it
+    #[arg(long, value_name = "NODE", requires = "postgresql", help_heading = "Steps")]
+    from: Option<String>,
     #[command(flatten)]
     absent: AbsentNodes,
     #[command(flatten)]
@@ -205,7 +209,9 @@ impl ServiceVerb {
                 }
                 services.start(&name)
             }
-            Self::Unblock { units } => unblock::run(&units, |danger| global.confirm(danger)),
+            Self::Unblock { units } => {
+                unblock::run(&global.cluster(), &units, |danger| global.confirm(danger))
+            }
             Self::Clear { name } => {
                 global.common.connect_admin()?.clear_overlap(&name)?;
                 Ok(Answer::text(format!("The alarm about an overlap of {name} has ended.\n")))
@@ -215,27 +221,29 @@ impl ServiceVerb {
                 outages::refuse_stop(&global.common, &name)?;
                 global.confirm_outage(|| outages::of_removal(&global.common, &name))?;
                 let services = wait.services(global);
-                if must_stop_first(global, &name) {
-                    services.stop(&name)?;
+                match configured_service(global, &name) {
+                    Some(service) if service.postgresql().is_some() => {
+                        services.remove_database(&service)
+                    }
+                    // The next node waits for the stop time of the service before it takes over.
+                    // The cluster refuses to remove a longer one while the service runs (LK-13).
+                    Some(service) if service.stop_time > STOP_TIME => {
+                        services.stop(&name)?;
+                        services.remove(&name)
+                    }
+                    _ => services.remove(&name),
                 }
-                services.remove(&name)
             }
         };
         global.print(answer?)
     }
 }
 
-/// Returns whether a service must be stopped before it can be removed.
-///
-/// A service may be configured with more time to stop than the default, and the next node waits
-/// that long before it takes over. Removing the service would also remove that setting, which the
-/// cluster refuses while the service runs (LK-13). If the configuration cannot be read, this
-/// returns `false`, and the removal then reports the error.
-fn must_stop_first(global: &Global, name: &str) -> bool {
-    let file = global.cluster().configuration().ok().map(|current| current.config);
-    let parsed = file.and_then(|file| cman_config::parse(file.name(), file.bytes()).ok());
-    let mut services = parsed.into_iter().flat_map(|parsed| parsed.config.services);
-    services.any(|service| service.name == name && service.stop_time > STOP_TIME)
+/// `None` also if the configuration cannot be read, which the command reports later.
+fn configured_service(global: &Global, name: &str) -> Option<ServiceConfig> {
+    let file = global.cluster().configuration().ok()?.config;
+    let services = cman_config::parse(file.name(), file.bytes()).ok()?.config.services;
+    services.into_iter().find(|service| service.name == name)
 }
 
 impl Add {
@@ -249,8 +257,12 @@ impl Add {
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(&shell_commands),
         };
-        let outcome =
-            self.absent.services(global, wait).add(&service, &|danger| global.confirm(danger));
+        let services = self.absent.services(global, wait);
+        let confirm = |danger: &str| global.confirm(danger);
+        if steps.iter().any(|step| step.postgresql().is_some()) {
+            return services.add_database(&service, self.from.as_deref(), wait.timeout, &confirm);
+        }
+        let outcome = services.add(&service, &confirm);
         outcome.map_err(|failure| step_options::explain_masked_values(failure, &steps))
     }
 }

@@ -103,8 +103,13 @@ impl SettingOptions {
         let matches = &self.matches;
         let id = setting.name;
         match setting.kind {
-            // The first three are lists, and the last two have no option.
-            Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => None,
+            // The first three are lists, and the others have no option.
+            Kind::Addresses
+            | Kind::Steps
+            | Kind::Nodes
+            | Kind::SpreadOrder
+            | Kind::Node
+            | Kind::Internal => None,
             Kind::Interface | Kind::Command | Kind::Choice(_) => {
                 Some(Value::Text(matches.get_one::<String>(id)?))
             }
@@ -139,7 +144,7 @@ fn argument(setting: &Setting) -> Option<Arg> {
         .help_heading(heading(option.name))
         .action(ArgAction::Set);
     Some(match setting.kind {
-        Kind::Steps | Kind::SpreadOrder | Kind::Node => return None,
+        Kind::Steps | Kind::SpreadOrder | Kind::Node | Kind::Internal => return None,
         Kind::Addresses => plain.action(ArgAction::Append),
         Kind::Nodes => plain.value_delimiter(',').action(ArgAction::Append),
         Kind::Interface | Kind::Command => plain,

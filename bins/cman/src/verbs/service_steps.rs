@@ -52,6 +52,11 @@ impl Args for StepOptions {
                 "AGENT",
                 "An OCF resource agent to start, as 'NAME PARAMETER=VALUE...'",
             ),
+            option(
+                "postgresql",
+                "VERSION/NAME",
+                "An instance of PostgreSQL to replicate between two nodes, without any other step",
+            ),
         ])
     }
 

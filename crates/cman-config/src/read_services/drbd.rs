@@ -54,7 +54,7 @@ pub(super) fn check_order(steps: &[Placed<Step>], findings: &mut Findings<'_>) {
     }
 }
 
-/// Reports a service with DRBD whose failover could lose writes, or could never happen, because of
+/// Reports a service with two copies whose failover could lose writes, or could never happen, because of
 /// its list of nodes, the cluster's votes, or the fencing.
 pub(super) fn check_nodes(
     element: Node<'_, '_>,
@@ -62,13 +62,16 @@ pub(super) fn check_nodes(
     cluster: &Cluster<'_>,
     findings: &mut Findings<'_>,
 ) {
-    if service.drbd().is_none() {
+    if !service.has_copies() {
         return;
     }
+    let is_drbd = service.drbd().is_some();
 
     let is_fenced_at_storage = |node: &&NodeConfig| {
         let kind = FenceKind::of(cluster.fencing, node.id);
-        service.nodes.contains(&node.id) && matches!(kind, FenceKind::Storage | FenceKind::Mixed)
+        is_drbd
+            && service.nodes.contains(&node.id)
+            && matches!(kind, FenceKind::Storage | FenceKind::Mixed)
     };
     let (problem, help) = if service.nodes.len() != 2 || service.admits_others {
         (
@@ -80,7 +83,7 @@ pub(super) fn check_nodes(
         (
             "with `two_node` the survivor of a failure cannot prove that its copy is current"
                 .to_owned(),
-            "replace `two_node` with a witness or a third vote; see cman-drbd(7)",
+            "replace `two_node` with a witness or a third vote; see cman-two-nodes(7)",
         )
     } else if let Some(node) = cluster.nodes.iter().find(is_fenced_at_storage) {
         (
@@ -90,7 +93,8 @@ pub(super) fn check_nodes(
     } else {
         return;
     };
-    let message = format!("the service {} uses DRBD, but {problem}", service.name);
+    let kind = if is_drbd { "uses DRBD" } else { "replicates PostgreSQL" };
+    let message = format!("the service {} {kind}, but {problem}", service.name);
     findings.report(Code::BadService, tag_span(element), message, help);
 }
 

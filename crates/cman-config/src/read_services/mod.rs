@@ -7,6 +7,7 @@ mod addresses;
 mod drbd;
 mod mounts;
 mod owners;
+mod postgresql;
 mod steps;
 mod values;
 
@@ -89,7 +90,9 @@ fn service(
     let (nodes, admits_others) = nodes(element, by_name, findings);
     // Here and below, `has("unit")` means that the service has any step. A service that consists
     // only of addresses needs no fencing.
-    let fencing = values::is_on(element, &settings::FENCING, findings) && has("unit");
+    // Nor does PostgreSQL, whose former primary cannot commit without its standby.
+    let may_need_fencing = has("unit") && !has("postgresql");
+    let fencing = values::is_on(element, &settings::FENCING, findings) && may_need_fencing;
     // `stop_time` is how long the next node waits for a lost one to stop the service by itself.
     if fencing && has("stop_time") {
         let message = "`stop_time` has no effect in a service whose failover waits for fencing";
@@ -102,6 +105,11 @@ fn service(
     let addresses = addresses::read(element, findings);
     let steps = steps::read(element, findings);
     drbd::check_order(&steps, findings);
+    let instance = steps.iter().find_map(|(step, _)| step.postgresql());
+    if instance.is_some() {
+        postgresql::check_alone(element, &steps, findings);
+    }
+    let default_check = instance.map(|name| format!("{} --cluster {name}", postgresql::CHECK));
     if let Some(name) = &name {
         // No two services may have the same name, address or step, so each of these is claimed in
         // `owners`. `claimant` is how an error about a later service refers to this one. If the
@@ -128,10 +136,12 @@ fn service(
         steps: steps.into_iter().map(|(step, _)| step).collect(),
         ready: ready(element, findings),
         discarded_copy: drbd::discarded_copy(element, &nodes, by_name, findings),
+        generation: postgresql::generation(element, findings),
+        replication_password: postgresql::password(element, findings),
         nodes,
         admits_others,
         spread_order: spread_order(element, by_name),
-        check: check(element, has("unit"), findings),
+        check: check(element, has("unit"), default_check, findings),
         fencing,
         stop_time: if has("unit") && !fencing { stop_time } else { STOP_TIME },
         stop_timeout: (!stop_timeout.is_zero()).then_some(stop_timeout),
@@ -160,10 +170,11 @@ fn report_unmet_needs(service: Node<'_, '_>, findings: &mut Findings<'_>) {
 }
 
 /// Whether a service has a setting, as an attribute or as child elements. Any step counts as
-/// `unit`.
+/// `unit`, and PostgreSQL brings its own `check`.
 fn has(service: Node<'_, '_>, name: &str) -> bool {
     attribute(service, name).is_some_and(|given| !given.value().trim().is_empty())
-        || name == "address" && child(service, name).is_some()
+        || matches!(name, "address" | "postgresql") && child(service, name).is_some()
+        || name == "check" && child(service, "postgresql").is_some()
         || name == "unit" && steps::elements(service).next().is_some()
 }
 
@@ -205,6 +216,7 @@ fn name(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
 fn check(
     element: Node<'_, '_>,
     has_unit: bool,
+    default_command: Option<String>,
     findings: &mut Findings<'_>,
 ) -> Option<ServiceCheck> {
     let interval = values::time(element, &settings::CHECK_INTERVAL, findings);
@@ -214,6 +226,7 @@ fn check(
     let default = if has_unit { settings::CHECK_GRACE.default } else { None };
     let grace = values::time(element, &Setting { default, ..settings::CHECK_GRACE }, findings);
     let command = values::text(element, &settings::CHECK, findings).map(str::to_owned);
+    let command = command.or(default_command);
     let port = values::port(element, &settings::CHECK_PORT, findings);
     let has_check = command.is_some() || port.is_some();
     has_check.then_some(ServiceCheck { command, port, interval, timeout, grace })
@@ -308,7 +321,8 @@ fn check_fencing(
 
     // A systemd unit can be killed, but a mount, an OCF agent or DRBD may go on writing until its
     // node is fenced.
-    let unkillable_step = service.steps.iter().find(|step| !matches!(step, Step::Unit(_)));
+    let unkillable_step =
+        service.steps.iter().find(|step| !matches!(step, Step::Unit(_) | Step::Postgresql(_)));
     if !service.fencing {
         if let Some(step) = unkillable_step {
             report(

@@ -7,7 +7,7 @@ use crate::{
     code::Code,
     config::{NodeConfig, comparable},
     diagnostic::Findings,
-    steps::Step,
+    steps::{Step, postgresql_unit},
     text::shown,
 };
 use cman_types::secret::HIDDEN;
@@ -81,6 +81,7 @@ impl Owners {
         match step {
             Step::Unit(unit) => self.claim("unit", unit, span, findings),
             Step::Drbd(resource) => self.claim("DRBD resource", resource, span, findings),
+            Step::Postgresql(name) => self.claim("unit", &postgresql_unit(name), span, findings),
             Step::Mount(mount) => {
                 self.check_nesting(&mount.directory, span, findings);
                 self.claim("device", &mount.device, span, findings);

@@ -1,9 +1,9 @@
 //! Reads the steps of a service: the things that start in order, and stop in reverse.
 //!
 //! A service has either the attribute `unit` as its only step, or a sequence of the elements
-//! `drbd`, `mount`, `unit` and `agent`.
+//! `drbd`, `mount`, `unit` and `agent`, or the element `postgresql`.
 
-use super::{Placed, drbd, mounts, within_limit};
+use super::{Placed, drbd, mounts, postgresql, within_limit};
 use crate::{
     agent_parameters::{NAME, SECRET},
     code::Code,
@@ -58,6 +58,10 @@ fn step(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Placed<Ste
             Step::Drbd(drbd::resource(element, findings)?),
             span_of(element, "resource"),
         ));
+    }
+    if is_named(element, "postgresql") {
+        let instance = postgresql::instance(element, findings)?;
+        return Some((Step::Postgresql(instance), span_of(element, "instance")));
     }
     let name = required(element, "name", "name=\"...\"", findings)?;
     let step = if is_named(element, "unit") {

@@ -44,6 +44,7 @@ fn given<'a>(
         | Kind::Nodes
         | Kind::SpreadOrder
         | Kind::Node
+        | Kind::Internal
         | Kind::Interface
         | Kind::Command => Some(Value::Text(optional(service, name, findings)?.value())),
     }

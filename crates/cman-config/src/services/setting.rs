@@ -85,6 +85,8 @@ pub enum Kind {
     SpreadOrder,
     /// The name of one node, which cman writes.
     Node,
+    /// A value that cman writes for its own use, and does not show.
+    Internal,
     /// The name of a network interface. When the file is read, it becomes a part of each address.
     Interface,
     /// A command line for the shell.

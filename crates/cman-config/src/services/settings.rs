@@ -39,6 +39,8 @@ pub const ALL: &[&Setting] = &[
     &STOP_TIMEOUT,
     &SPREAD_ORDER,
     &DISCARDED_COPY,
+    &GENERATION,
+    &REPLICATION_PASSWORD,
 ];
 
 pub const ADDRESS: Setting = Setting {
@@ -112,6 +114,18 @@ pub const DISCARDED_COPY: Setting = Setting {
     option: None,
     value_in: |_| None,
 };
+
+/// The number that the two copies of a PostgreSQL database must have.
+pub const GENERATION: Setting = Setting {
+    name: "generation",
+    kind: Kind::Internal,
+    default: None,
+    needs: &[],
+    option: None,
+    value_in: |_| None,
+};
+
+pub const REPLICATION_PASSWORD: Setting = Setting { name: "replication_password", ..GENERATION };
 
 /// The health check, which runs on the node that has the service.
 pub const CHECK: Setting = Setting {
@@ -382,7 +396,12 @@ mod tests {
             // skipped, because `value_in` gives nothing for them.
             let is_on = setting.default != Some(Value::Switch(true));
             let (text, expected) = match setting.kind {
-                Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => {
+                Kind::Addresses
+                | Kind::Steps
+                | Kind::Nodes
+                | Kind::SpreadOrder
+                | Kind::Node
+                | Kind::Internal => {
                     continue;
                 }
                 Kind::Interface | Kind::Command => ("other", Value::Text("other")),

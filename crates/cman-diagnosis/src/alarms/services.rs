@@ -8,7 +8,7 @@ use crate::{Observations, current_locks};
 use cman_config::Config;
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_service::{
-    details, drbd,
+    copies, details,
     reports::{self, Report},
     status::unhealthy_alarms,
 };
@@ -27,10 +27,10 @@ pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let locks = current_locks(status, locks);
     problems.extend(unhealthy_alarms(config, locks));
     problems.extend(details::warning_alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
-    // DRBD keeps a copy of the data on each of two nodes. A node without quorum cannot judge these
+    // Some services keep a copy of their data on each of two nodes. A node without quorum cannot judge these
     // copies, because the other node may be running the service in another partition.
     if status.quorate {
-        problems.extend(drbd::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
+        problems.extend(copies::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     }
     problems.extend(alerts::requests::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     problems.extend(empty_commands(config).into_iter().take(ALARMS_PER_KIND_MAX));

@@ -58,6 +58,26 @@ pub enum Refusal {
          since; keep `discarded_copy` until it has"
     )]
     DiscardedCopy { service: String, node: String },
+    #[error(
+        "the service {service} cannot get or lose an instance of PostgreSQL; remove the service, \
+         and add it again"
+    )]
+    OtherDatabase { service: String },
+    #[error(
+        "the service {service} has no `generation` and `replication_password`, so no copy of its \
+         database would count; add it with `cman service add --postgresql`"
+    )]
+    UnknownDatabase { service: String },
+    #[error(
+        "it lowers the `generation` of the service {service}, which would bring back a copy that \
+         was given up"
+    )]
+    LowerGeneration { service: String },
+    #[error(
+        "the service {service} can get a new node only while it is running on the node that stays; \
+         move or start it there first"
+    )]
+    PrimaryDropped { service: String },
     #[error("a node has just joined, and has not reported its services yet; try again")]
     Syncing,
     /// The change would shorten the time that the next node waits for the service's unit to stop,

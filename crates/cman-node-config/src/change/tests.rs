@@ -7,7 +7,7 @@ use super::*;
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
 use cman_ipc::locks::ListedLock;
 use cman_reports::{Content, HolderState, ServiceReport};
-use cman_service::drbd;
+use cman_service::copies;
 use cman_types::NodeId;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
@@ -310,7 +310,7 @@ fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
         link: CopyLink::Connected,
         ..DataCopy::unknown(n2())
     };
-    let terms = drbd::Report { copy, confirms: None, has_mark: false }.terms("db").unwrap();
+    let terms = copies::Report::new(copy).terms("db").unwrap();
     let listed = vec![ListedLock { node: n2(), terms, token: None, hindrance: None }];
     assert_eq!(check(&trusted, &ServiceHolders { listed, ..no_reports }), Ok(()));
 }

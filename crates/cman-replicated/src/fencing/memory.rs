@@ -22,6 +22,7 @@ pub use format_1::upgrade_memory;
 use super::{
     Absence, AbsentState, FenceRecord, GuardPromise,
     absence::valid_promise,
+    seizures::Seizures,
     state_machine::{SharedState, merge},
     trust::Trust,
     writers::Writers,
@@ -49,6 +50,8 @@ pub(crate) struct Memory {
     /// streak whenever it starts to vote for a further node. So if the id is the same after a
     /// reboot, no absent node has had its vote, and the memory is still up to date (FR-19).
     pub(super) streak: Option<u64>,
+    /// The nodes whose copy locks were taken away in their absence (LK-22).
+    pub(super) seizures: Seizures,
 }
 
 record!(Memory {
@@ -57,6 +60,7 @@ record!(Memory {
     nodes: BTreeMap<NodeId, NodeRecord>,
     writers: Writers,
     streak: Option<u64>,
+    seizures: Seizures,
 });
 
 impl Memory {
@@ -229,12 +233,14 @@ impl SharedState {
     pub(super) fn merge_memories(&mut self, memories: Vec<(NodeId, Memory)>) {
         self.stored = StoredRecords::default();
         self.writers = Writers::default();
+        self.seizures.clear();
         let mut member_machines = Vec::new();
         for (member, mut memory) in memories {
             member_machines.push((member, memory.machine));
             memory.nodes.retain(|node, _| !self.members.contains_key(node));
             merge(&mut self.stored.nodes, memory.nodes, NodeRecord::combined);
             self.writers.merge(memory.writers);
+            merge(&mut self.seizures, memory.seizures, Ord::max);
             if !memory.is_complete {
                 self.stored.incomplete_members.insert(member);
             }

@@ -26,6 +26,8 @@ use super::{
     Votes,
     blockade::WaitingGrants,
     memory::Memory,
+    seizures::Seizure,
+    state_machine::merge,
     trust::{Evidence, Trust},
     writers::HeldLocks,
 };
@@ -59,12 +61,15 @@ pub(crate) enum MemoryOperation {
     /// The sender has quorum in this view, and proposes how far to trust what the members have
     /// stored about absent nodes.
     Trust { epoch: Epoch, trust: Trust },
+    /// The sender has quorum in this view, and takes a copy lock from the absent node `owner`.
+    Seizure { epoch: Epoch, owner: NodeId },
 }
 
 choice!(MemoryOperation {
     0 = Locks { machine, held },
     1 = Stored { position },
     2 = Trust { epoch, trust },
+    3 = Seizure { epoch, owner },
 });
 
 /// What [`ReplicatedState::keep_memory`] has to do. Each variant includes the one before it.
@@ -108,11 +113,14 @@ pub(crate) struct Persistence {
 
     /// Whether this node has sent a report of its locks that is not delivered yet.
     is_report_in_flight: bool,
+    /// The nodes of whose copy locks this node has announced a seizure in this view.
+    pub(super) announced_seizures: NodeSet,
 }
 
 impl Persistence {
     pub(crate) fn on_view(&mut self, epoch: Epoch) {
         self.position = Position { epoch, reports: 0 };
+        self.announced_seizures = NodeSet::new();
         self.stored_by = NodeSet::new();
     }
 
@@ -167,6 +175,7 @@ impl ReplicatedState {
             is_complete: self.persistence.evidence.is_complete,
             nodes: self.fencing.state.node_records(),
             writers: self.fencing.state.writers.clone(),
+            seizures: self.fencing.state.seizures.clone(),
             // Only this node's own file needs it.
             streak: None,
         }
@@ -201,6 +210,13 @@ impl ReplicatedState {
                     state.apply_trust(trust);
                     self.follow_fencing();
                 }
+            }
+            // The sender need not have quorum in any later view.
+            MemoryOperation::Seizure { epoch, .. } if epoch != persistence.position.epoch => {}
+            MemoryOperation::Seizure { epoch, owner } => {
+                merge(&mut state.seizures, [(owner, Seizure { epoch })], Ord::max);
+                persistence.on_report();
+                persistence.schedule_write();
             }
         }
     }
@@ -238,6 +254,7 @@ impl ReplicatedState {
             self.acknowledge_stored();
             self.release_waiters(now, votes);
             self.follow_waiting_grants(now, votes);
+            self.follow_seizures(self.persistence.position.epoch, votes);
         }
     }
 
@@ -324,6 +341,14 @@ impl ReplicatedState {
         // `stored_by` contains this node even while its own write is unfinished.
         let has_stored = |node: &NodeId| *node != self.fencing.me || acknowledged == position;
         stored_by.iter().filter(has_stored).collect()
+    }
+
+    /// Whether every later quorum will know everything up to the present position, even one that
+    /// has this node after a reboot, and no other present member.
+    pub(super) fn is_stored_here_and_by_enough(&self, votes: &impl Votes) -> bool {
+        let stored = self.members_that_stored();
+        stored.contains(self.fencing.me)
+            && are_enough(&stored, self.fencing.state.members.len(), votes)
     }
 
     /// Works out which other members are still waiting in their own [`Self::release_waiters`], so

@@ -18,7 +18,7 @@
 
 use super::{
     Absence, AbsentState, FORMER_MACHINE, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
-    Presence, memory::StoredRecords, writers::Writers,
+    Presence, memory::StoredRecords, seizures::Seizures, writers::Writers,
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
@@ -61,6 +61,8 @@ pub(super) struct SharedState {
     pub(super) stored: StoredRecords,
     /// The locks under which each machine may be writing to shared storage.
     pub(super) writers: Writers,
+    /// The nodes whose copy locks were taken away in their absence.
+    pub(super) seizures: Seizures,
 }
 
 impl SharedState {

@@ -26,6 +26,7 @@ mod departures;
 mod fenced_units;
 mod merges;
 mod progress;
+mod seizures;
 mod work_times;
 
 pub use departures::{DepartureNotice, Departures};
@@ -51,6 +52,7 @@ use cman_types::{
     lock::{Payload, REQUESTS_MAX},
 };
 use fenced_units::FencedUnits;
+use seizures::Seizures;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How a client names one of its requests: by its session, and an id that the client has chosen.
@@ -110,6 +112,8 @@ pub(crate) struct Locks {
     outranked: BTreeSet<u64>,
     /// The state of the locks of systemd units that use fencing.
     units: FencedUnits,
+    /// What this node knows about copy locks that are taken from their owners.
+    seizures: Seizures,
     /// Keeps new fencing tokens above those that absent nodes have granted.
     pub(crate) token_floor: TokenFloor,
     /// The work that each holder started, by its fencing token. Only the holders that were granted
@@ -147,6 +151,7 @@ impl Locks {
             takeovers: Takeovers::default(),
             outranked: BTreeSet::new(),
             units: FencedUnits::default(),
+            seizures: Seizures::default(),
             token_floor: TokenFloor::default(),
             begun_works: BTreeMap::new(),
             own: BTreeMap::new(),
@@ -216,7 +221,9 @@ impl Locks {
         self.service_changes += 1;
         if any_lost {
             self.gate.lost_at = now;
+            self.takeovers.on_node_lost();
         }
+        self.set_seizable(NodeSet::new());
         self.rivals.retain_nodes(|node| kept.contains(node));
     }
 
@@ -240,7 +247,8 @@ impl Locks {
         // The holder of a service that is no longer configured can block the units of all other
         // services, as one of them may be the same unit. Its release would unblock them (LK-15).
         let name = operation.name();
-        if self.is_removed(name) {
+        // A seizure, too, may be waiting for the release of a service's lock (LK-22).
+        if self.is_removed(name) || self.table.of(name).iter().any(|entry| self.is_void(entry)) {
             self.examine_all();
         }
         // The reserved names are those that cman itself uses, such as the locks of services.

@@ -103,6 +103,8 @@ pub(crate) struct Takeovers {
     /// The time of the present input.
     now: Instant,
     contact: Contact,
+    /// Whether a view has left out a node since then.
+    has_lost_node: bool,
     /// The end of the lease at the last input in a synced view.
     lease_end: Instant,
     /// The token and the time of the first grant of each lock after a node was lost.
@@ -115,6 +117,14 @@ pub(crate) struct Takeovers {
 impl Takeovers {
     pub(crate) const fn contact(&self) -> Contact {
         self.contact
+    }
+
+    pub(super) const fn on_node_lost(&mut self) {
+        self.has_lost_node = true;
+    }
+
+    pub(crate) const fn has_lost_node_since_contact(&self) -> bool {
+        self.has_lost_node
     }
 
     /// Records the time, and a renewal of the lease. `synced_view` is `None` during a sync.
@@ -136,6 +146,7 @@ impl Takeovers {
         let is_endless = lease_end == Instant::FAR;
         if is_renewed || is_endless {
             self.contact = Contact { epoch, at: now };
+            self.has_lost_node = false;
             self.work_ends.clear();
         }
         self.lease_end = lease_end;

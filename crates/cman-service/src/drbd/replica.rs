@@ -17,15 +17,13 @@
 //! when they connect and compare their disks. If the only current copy is gone, an operator can
 //! *discard* it, and accept the loss of its latest writes.
 
-use super::{
-    CopyLock, DiskState, PartnerView, ResourceState,
-    anomalies::Anomalies,
-    reconnection::Reconnection,
-    table::{Report, lock_terms},
+use super::{DiskState, ResourceState, anomalies::Anomalies, reconnection::Reconnection};
+use crate::{
+    Action,
+    copies::{CopyInput, CopyLocks, LockNews, Report, ServiceStanding},
 };
-use crate::Action;
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
-use cman_types::{Instant, NodeId, lock::LockTerms};
+use cman_types::Instant;
 use core::time::Duration;
 
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,21 +34,6 @@ const EXAMINE_RETRY: Duration = Duration::from_secs(5);
 /// DRBD may show a connection for some time after the peer has gone on alone; by default for up to
 /// 10.5 s. So a node that has no other evidence waits for this many readings that all show it.
 pub(super) const CONNECTED_READINGS_MIN: u32 = 15;
-/// The pause before a copy lock is requested again, in case the daemon keeps refusing it.
-const REQUEST_RETRY: Duration = Duration::from_millis(200);
-
-/// The two nodes of a DRBD service, as one of them sees them.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Pair {
-    /// This node.
-    pub own: NodeId,
-    /// The other one.
-    pub partner: NodeId,
-    /// The name of the partner, for messages.
-    pub partner_name: String,
-    /// The node whose copy an operator has discarded.
-    pub discarded: Option<NodeId>,
-}
 
 /// An event that concerns the DRBD resource of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,12 +43,6 @@ pub enum DrbdInput {
     Examined(Result<Vec<String>, String>),
     /// The result of a [`DrbdAction::Read`]; `None` if the resource is down.
     Read(Result<Option<ResourceState>, String>),
-    /// What the table of locks shows. The caller reports that several times a second.
-    Table(PartnerView),
-    /// A copy lock was granted with this fencing token.
-    Granted(CopyLock, u64),
-    /// A copy lock was revoked, lost or refused.
-    Ended(CopyLock),
     /// DRBD has called the fence-peer handler, which waits for a [`DrbdAction::Answer`].
     PeerLost {
         /// Identifies the call.
@@ -73,8 +50,6 @@ pub enum DrbdInput {
         /// Whether the node is primary already. Otherwise it is being promoted.
         is_primary: bool,
     },
-    /// An operator allows one start with a copy that may be out of date.
-    AcceptLoss,
 }
 
 /// What the caller has to do for the DRBD resource of a service.
@@ -82,12 +57,6 @@ pub enum DrbdInput {
 pub enum DrbdAction {
     /// Reads the state of the resource in the background, after doing the chore if there is one.
     Read(Option<Chore>),
-    /// Requests a copy lock.
-    Request(CopyLock, LockTerms),
-    /// Ends that request. Its further events are not passed on.
-    Release(CopyLock),
-    /// Replaces the report about this node's copy, or withdraws it.
-    Publish(Option<LockTerms>),
     /// Ends a call of the fence-peer handler.
     Answer {
         /// The call.
@@ -106,22 +75,6 @@ pub enum Chore {
     Disconnect,
     /// Lets it look for its peer again, provided that its files are safe.
     Connect,
-}
-
-/// What a [`Replica`] has to know about its service.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ServiceStanding {
-    /// Whether the keeper is connected to the cman daemon.
-    pub(crate) is_connected: bool,
-    /// Whether the configuration assigns the service to this node, even if it is stopped.
-    pub(crate) is_assigned: bool,
-    /// Whether this node holds the lock of the service itself, which is not a copy lock.
-    pub(crate) holds_lock: bool,
-    /// Whether the keeper has started the service, and it has not completely stopped yet.
-    pub(crate) has_started: bool,
-    /// Whether the keeper has started the service, and has not begun to stop it.
-    pub(crate) is_active: bool,
-    pub(crate) is_in_maintenance: bool,
 }
 
 /// Why this node may start the service with its copy (DR-06, INV-COPY).
@@ -148,13 +101,6 @@ enum Reading {
     },
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum OwnLock {
-    None,
-    Waiting,
-    Held { token: u64, is_confirmed: bool },
-}
-
 /// A call of the fence-peer handler that is waiting for its answer.
 #[derive(Clone, Copy, Debug)]
 struct Call {
@@ -174,10 +120,8 @@ impl Call {
 /// This node's copy of the resource of one service.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    service: String,
-    /// The nodes of the service. They are kept when the service is removed from the configuration,
-    /// because its final stop may still need the handler.
-    pair: Option<Pair>,
+    resource: String,
+    pub(crate) locks: CopyLocks,
 
     // What DRBD shows.
     reading: Reading,
@@ -200,19 +144,12 @@ pub(crate) struct Replica {
     risky_settings: Vec<String>,
     anomalies: Anomalies,
     reconnection: Reconnection,
-    wall_seconds: u64,
+    pub(crate) wall_seconds: u64,
     /// When the two copies were last seen in sync, in seconds since 1970.
     in_sync_at: Option<u64>,
 
-    // The copy locks.
-    partner: PartnerView,
-    own_lock: OwnLock,
-    /// The earliest time for the next request of a copy lock.
-    request_from: Instant,
     /// The token of the partner that this node confirms.
     confirms: Option<u64>,
-    /// The report about this copy that the cluster has at present.
-    published: Option<Report>,
 
     // The handler.
     /// The evidence with which the service was last started.
@@ -221,18 +158,15 @@ pub(crate) struct Replica {
     is_loss_accepted: bool,
     /// The calls of the handler for which the partner's copy lock has yet to be requested.
     new_calls: Vec<Call>,
-    /// The calls that are answered when the pending request for that lock is granted. Such a
-    /// request exists exactly while this list is not empty.
+    /// The calls that are answered when the pending request for that lock is granted.
     calls_awaiting_grant: Vec<Call>,
-
-    actions: Vec<Action>,
 }
 
 impl Replica {
-    pub(crate) fn new(service: &str) -> Self {
+    pub(crate) fn new(service: &str, resource: &str) -> Self {
         Self {
-            service: service.to_owned(),
-            pair: None,
+            resource: resource.to_owned(),
+            locks: CopyLocks::new(service),
             reading: Reading::DueAt(Instant::ZERO),
             state: None,
             is_reading_awaited: true,
@@ -247,39 +181,12 @@ impl Replica {
             reconnection: Reconnection::new(),
             wall_seconds: 0,
             in_sync_at: None,
-            partner: PartnerView::default(),
-            own_lock: OwnLock::None,
-            request_from: Instant::ZERO,
             confirms: None,
-            published: None,
             started_by: None,
             is_loss_accepted: false,
             new_calls: Vec::new(),
             calls_awaiting_grant: Vec::new(),
-            actions: Vec::new(),
         }
-    }
-
-    pub(crate) fn set_pair(&mut self, pair: &Pair) {
-        // A confirmation says nothing about the writes of a different partner.
-        if self.pair.as_ref().is_some_and(|old| old.partner != pair.partner) {
-            self.release_own_lock();
-            self.withdraw_partner_request();
-        }
-        self.pair = Some(pair.clone());
-    }
-
-    pub(crate) const fn set_wall_clock(&mut self, seconds: u64) {
-        self.wall_seconds = seconds;
-    }
-
-    /// The connection to the daemon has closed, and all requests have ended with it.
-    pub(crate) fn disconnect(&mut self) {
-        self.own_lock = OwnLock::None;
-        self.partner = PartnerView::default();
-        self.published = None;
-        // The handler is still waiting, so its calls need a new request on the next connection.
-        self.new_calls.append(&mut self.calls_awaiting_grant);
     }
 
     /// Makes the next start wait for a reading that begins from now on. The copy may have fallen
@@ -316,9 +223,9 @@ impl Replica {
 
     /// The warnings for operators. Unsafe settings are among them only while the service is active
     /// here. Otherwise [`Self::obstacle`] reports those.
-    pub(crate) fn warnings(&self, resource: &str, is_active: bool) -> impl Iterator<Item = String> {
+    pub(crate) fn warnings(&self, is_active: bool) -> impl Iterator<Item = String> {
         let unsafe_settings = if is_active { self.settings_problem.clone() } else { None };
-        let urgent = self.anomalies.warning(resource).into_iter().chain(unsafe_settings);
+        let urgent = self.anomalies.warning(&self.resource).into_iter().chain(unsafe_settings);
         urgent.chain(self.risky_settings.iter().cloned())
     }
 
@@ -335,7 +242,7 @@ impl Replica {
         if self.evidence().is_some() {
             return None;
         }
-        let partner = &self.pair.as_ref()?.partner_name;
+        let partner = &self.locks.pair()?.partner_name;
         Some(match copy_state(state, None) {
             CopyState::DiskFailed => "the disk of its copy has failed".to_owned(),
             CopyState::Resynchronizing => "its copy is being resynchronized".to_owned(),
@@ -351,7 +258,7 @@ impl Replica {
     /// Whether this node has the mark, and does not know that its partner has since gone on without
     /// this copy (DR-06, DR-08).
     fn has_credible_mark(&self) -> bool {
-        let is_discarded = self.pair.as_ref().is_some_and(|pair| pair.discarded == Some(pair.own));
+        let is_discarded = self.locks.pair().is_some_and(|pair| pair.discarded == Some(pair.own));
         self.resource().is_some_and(ResourceState::is_peer_marked_outdated)
             && !self.was_left_behind
             && !is_discarded
@@ -360,9 +267,9 @@ impl Replica {
     /// The strongest evidence that lets this node start the service with its copy, if there is any.
     fn evidence(&self) -> Option<Evidence> {
         let state = self.resource()?;
-        let pair = self.pair.as_ref()?;
+        let pair = self.locks.pair()?;
         if state.disk == DiskState::UpToDate {
-            if matches!(self.own_lock, OwnLock::Held { is_confirmed: true, .. }) {
+            if self.locks.is_confirmed() {
                 return Some(Evidence::Confirmed);
             }
             // If both nodes have the mark, it counts only if the operator has discarded the other
@@ -387,39 +294,37 @@ impl Replica {
                 self.risky_settings = result.unwrap_or_default();
             }
             DrbdInput::Read(result) => self.on_reading(now, result, service),
-            DrbdInput::Table(view) => {
-                self.partner = view;
-                self.was_left_behind |= view.runs_alone;
-                // If the partner stops reporting, that proves nothing, so the doubt remains.
-                if let Some(has_mark) = view.has_mark {
-                    self.is_mark_contested = has_mark && self.has_credible_mark();
-                }
-                // The operator accepted only the loss of the writes up to that time. If the partner
-                // has the service again, it may write more, so the permission ends.
-                self.is_loss_accepted &= !view.has_service;
+            DrbdInput::PeerLost { call, is_primary } => {
+                self.on_handler_call(Call { number: call, is_promotion: !is_primary }, service);
             }
-            DrbdInput::Granted(CopyLock::Own, token) => {
-                self.own_lock = OwnLock::Held { token, is_confirmed: false };
-            }
-            DrbdInput::Granted(CopyLock::Partner, _) => {
-                // The partner's earlier grant has now ended for good, and its confirmation with it.
-                // So there is no need to keep the lock (DR-07).
-                self.actions.push(Action::Drbd(DrbdAction::Release(CopyLock::Partner)));
+        }
+    }
+
+    pub(crate) fn on_copy_input(
+        &mut self,
+        now: Instant,
+        input: &CopyInput,
+        service: ServiceStanding,
+    ) {
+        match self.locks.handle(now, input) {
+            Some(LockNews::Seized) => {
                 for call in std::mem::take(&mut self.calls_awaiting_grant) {
                     self.answer(call, call.may_be_allowed(service));
                 }
             }
-            DrbdInput::Ended(lock) => {
-                self.request_from = now + REQUEST_RETRY;
-                match lock {
-                    CopyLock::Own => self.release_own_lock(),
-                    CopyLock::Partner => self.withdraw_partner_request(),
-                }
+            Some(LockNews::LossAccepted) => self.is_loss_accepted = true,
+            Some(LockNews::Partner) | None => {}
+        }
+
+        if let CopyInput::Table(view) = input {
+            self.was_left_behind |= view.runs_alone;
+            // If the partner stops reporting, that proves nothing, so the doubt remains.
+            if let Some(has_mark) = view.has_mark {
+                self.is_mark_contested = has_mark && self.has_credible_mark();
             }
-            DrbdInput::PeerLost { call, is_primary } => {
-                self.on_handler_call(Call { number: call, is_promotion: !is_primary }, service);
-            }
-            DrbdInput::AcceptLoss => self.is_loss_accepted = true,
+            // The operator accepted only the loss of the writes up to that time. If the partner has
+            // the service again, it may write more, so the permission ends.
+            self.is_loss_accepted &= !view.has_service;
         }
     }
 
@@ -428,7 +333,7 @@ impl Replica {
         // this node cannot know what it has missed (DR-07).
         let may_promote = self.started_by.is_some_and(|why| why != Evidence::Connected);
         if call.may_be_allowed(service) && (!call.is_promotion || may_promote) {
-            self.log("DRBD cannot reach its peer, and is waiting for permission to go on");
+            self.locks.log("DRBD cannot reach its peer, and is waiting for permission to go on");
             self.new_calls.push(call);
         } else {
             self.answer(call, false);
@@ -500,22 +405,18 @@ impl Replica {
         self.advance_own_lock(now, service);
         self.advance_calls(now, service);
 
-        let report = if is_needed && service.is_connected { self.report(service) } else { None };
-        if report != self.published {
-            self.published = report;
-            let terms = report.and_then(|report| report.terms(&self.service).ok());
-            self.actions.push(Action::Drbd(DrbdAction::Publish(terms)));
-        }
-        std::mem::take(&mut self.actions)
+        let report = self.report(service);
+        self.locks.finish(service, report)
     }
 
     fn read_if_due(&mut self, now: Instant, service: ServiceStanding) {
         if !matches!(self.reading, Reading::DueAt(time) if now >= time) {
             return;
         }
-        self.reading = Reading::InProgress { partner_token: self.partner.token, is_fresh: true };
+        self.reading =
+            Reading::InProgress { partner_token: self.locks.partner.token, is_fresh: true };
         let chore = self.chore(now, service);
-        self.actions.push(Action::Drbd(DrbdAction::Read(chore)));
+        self.locks.actions.push(Action::Drbd(DrbdAction::Read(chore)));
     }
 
     fn chore(&mut self, now: Instant, service: ServiceStanding) -> Option<Chore> {
@@ -550,31 +451,10 @@ impl Replica {
         // disconnect`. The confirmation must not count again if that disk later looks up to date.
         let is_up_to_date = self.resource().is_some_and(|state| state.disk == DiskState::UpToDate);
         let accepts_confirmation = self.accepts_confirmation();
-        let runs_service = service.holds_lock || service.has_started;
-        if !is_up_to_date || !(service.is_assigned || runs_service) {
-            self.release_own_lock();
-            return;
-        }
-
-        match &mut self.own_lock {
-            OwnLock::None if service.is_connected && now >= self.request_from => {
-                if self.request(CopyLock::Own) {
-                    self.own_lock = OwnLock::Waiting;
-                }
-            }
-            OwnLock::None | OwnLock::Waiting => {}
-            // The partner asks for this lock because it wants to write alone. If this node runs the
-            // service, it keeps the lock: such a partner was paused and replaced, and its writes
-            // must stay frozen.
-            OwnLock::Held { token, .. } if self.partner.wanted_token == Some(*token) => {
-                if !runs_service {
-                    self.log("its copy is falling behind, because replication is interrupted");
-                    self.release_own_lock();
-                }
-            }
-            OwnLock::Held { token, is_confirmed } => {
-                *is_confirmed |= accepts_confirmation && self.partner.confirms == Some(*token);
-            }
+        if is_up_to_date {
+            self.locks.hold_own(now, service, accepts_confirmation);
+        } else {
+            self.locks.release_own();
         }
     }
 
@@ -582,7 +462,7 @@ impl Replica {
     /// discarded, its copy lock is not taken away, so an old report may still confirm its token.
     /// Such a copy therefore has to meet the peer's disk first (DR-05).
     fn accepts_confirmation(&self) -> bool {
-        let (Some(state), Some(pair)) = (self.resource(), &self.pair) else { return false };
+        let (Some(state), Some(pair)) = (self.resource(), self.locks.pair()) else { return false };
         if pair.discarded == Some(pair.own) {
             state.has_met_peer()
         } else {
@@ -592,10 +472,13 @@ impl Replica {
 
     /// Requests the partner's copy lock for the calls of the handler (DR-07).
     fn advance_calls(&mut self, now: Instant, service: ServiceStanding) {
-        // A call may have to be refused because the service is stopping. Withdrawing the request
-        // moves all its calls back to `new_calls`, where that call is refused below.
+        // A call may have to be refused because the service is stopping. Whenever the request has
+        // ended, all its calls go back to `new_calls`, where that call is refused below.
         if !self.calls_awaiting_grant.iter().all(|call| call.may_be_allowed(service)) {
-            self.withdraw_partner_request();
+            self.locks.stop_seizing();
+        }
+        if !self.locks.is_seizing() {
+            self.new_calls.append(&mut self.calls_awaiting_grant);
         }
 
         let unwanted: Vec<_> =
@@ -607,54 +490,30 @@ impl Replica {
         // A new call cannot share a pending request. That request may have been granted before the
         // call was made, and the partner may have got its lock back since. So the call waits for a
         // request of its own.
-        if !self.new_calls.is_empty()
-            && self.calls_awaiting_grant.is_empty()
-            && service.is_connected
-            && now >= self.request_from
-            && self.request(CopyLock::Partner)
-        {
-            self.calls_awaiting_grant = std::mem::take(&mut self.new_calls);
-        }
-    }
-
-    /// Returns false if the nodes of the service are not known yet.
-    fn request(&mut self, lock: CopyLock) -> bool {
-        let Some(pair) = &self.pair else { return false };
-        let owner = if lock == CopyLock::Own { pair.own } else { pair.partner };
-        let Ok(terms) = lock_terms(&self.service, owner) else { return false };
-        self.actions.push(Action::Drbd(DrbdAction::Request(lock, terms)));
-        true
-    }
-
-    fn release_own_lock(&mut self) {
-        if self.own_lock != OwnLock::None {
-            self.own_lock = OwnLock::None;
-            self.actions.push(Action::Drbd(DrbdAction::Release(CopyLock::Own)));
-        }
-    }
-
-    /// The calls that the request was to serve have to wait for the next one.
-    fn withdraw_partner_request(&mut self) {
-        if !self.calls_awaiting_grant.is_empty() {
-            self.new_calls.append(&mut self.calls_awaiting_grant);
-            self.actions.push(Action::Drbd(DrbdAction::Release(CopyLock::Partner)));
+        if !self.new_calls.is_empty() && !self.locks.is_seizing() {
+            self.locks.seize(now, service);
+            if self.locks.is_seizing() {
+                self.calls_awaiting_grant = std::mem::take(&mut self.new_calls);
+            }
         }
     }
 
     fn answer(&mut self, call: Call, may_continue: bool) {
-        self.log(if may_continue {
+        self.locks.log(if may_continue {
             "continues with this node's copy alone, until the other one has caught up"
         } else {
             "DRBD was refused permission to go on without its peer"
         });
-        self.actions.push(Action::Drbd(DrbdAction::Answer { call: call.number, may_continue }));
+        self.locks
+            .actions
+            .push(Action::Drbd(DrbdAction::Answer { call: call.number, may_continue }));
     }
 
     /// What this node tells the cluster about its copy; `None` before the first reading.
     fn report(&self, service: ServiceStanding) -> Option<Report> {
-        let node = self.pair.as_ref()?.own;
+        let node = self.locks.pair()?.own;
         let Ok(state) = self.state.as_ref()? else {
-            return Some(Report { copy: DataCopy::unknown(node), confirms: None, has_mark: false });
+            return Some(Report::new(DataCopy::unknown(node)));
         };
         let is_in_use = service.has_started && state.is_primary;
         let copy = DataCopy {
@@ -670,11 +529,7 @@ impl Replica {
         };
         // While the copies are connected, `peer_disk` is the peer's present state, not the mark.
         let has_mark = self.has_credible_mark() && !state.has_met_peer();
-        Some(Report { copy, confirms: self.confirms, has_mark })
-    }
-
-    fn log(&mut self, text: &str) {
-        self.actions.push(Action::Log(text.to_owned()));
+        Some(Report { confirms: self.confirms, has_mark, ..Report::new(copy) })
     }
 }
 

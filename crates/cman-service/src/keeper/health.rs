@@ -171,6 +171,13 @@ impl Health {
         self.track_ended_units(observation)
     }
 
+    /// A service without units is up once its database is the primary.
+    pub(super) fn on_promoted(&mut self, now: Instant) {
+        if self.awaited_unit.take().is_some() {
+            self.changed_at = now;
+        }
+    }
+
     /// Whether a unit that has to stay active was restarted since the last observation.
     fn shows_restart(&self, observation: &Observation) -> bool {
         observation.wanted().any(|(unit, state)| {

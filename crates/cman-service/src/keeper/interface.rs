@@ -10,8 +10,10 @@
 use super::{Disk, DiskState, Offer, Plan};
 use crate::{
     check_result::CheckResult,
+    copies::{CopyAction, CopyInput},
     details::{self, Interruption},
     drbd::{DrbdAction, DrbdInput},
+    postgresql::{PostgresqlInput, Task},
     reports::{Report, Reports},
     units::Observation,
 };
@@ -93,8 +95,12 @@ pub enum Input {
     ReadyChecked(CheckResult),
     /// This probe has no result, because the node lacks processes, threads or file descriptors.
     NoResult(ProbeKind),
+    /// An event about this node's copy of replicated data, of either kind.
+    Copy(CopyInput),
     /// An event of the service's DRBD resource.
     Drbd(DrbdInput),
+    /// A result of an [`Action::Postgresql`].
+    Postgresql(PostgresqlInput),
 }
 
 /// The tests that the keeper runs for a service.
@@ -247,8 +253,13 @@ pub enum Action {
     RunReadyCheck(ReadyCheck),
     /// Cancels the readiness check that is in progress.
     CancelReadyCheck,
+    /// An action for this node's copy of replicated data, of either kind.
+    Copy(CopyAction),
     /// An action for the service's DRBD resource.
     Drbd(DrbdAction),
+    /// Carries out a task on this node's instance of PostgreSQL in the background, and then reads
+    /// its state. There is one task at a time.
+    Postgresql(Task),
     /// Logs a line about the service.
     Log(String),
 }

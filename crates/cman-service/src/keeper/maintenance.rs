@@ -130,7 +130,7 @@ impl Service {
         if health.has_dead_daemon() {
             // systemd considers that unit active and would ignore a start, so it takes a restart.
             self.begin_stop(now, PlannedStop::MaintenanceOver.into());
-        } else if health.needs_start() {
+        } else if health.needs_start() && self.work.unit.is_some() {
             *health = Health::new(now, self.work.unit.clone());
             self.log("starting its stopped units");
             self.actions.push(Action::StartUnits);

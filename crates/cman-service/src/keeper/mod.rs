@@ -69,13 +69,14 @@
 //! | `failure_report` | tells the other nodes the details of a failure |
 //! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
 //! | `fencing_memory` | whether a failed stop has already got a node fenced |
+//! | `promotion` | the start and the stop of a service whose only step is PostgreSQL |
 //! | `replacement` | a service that is still running after its node was counted as fenced |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
 //! | `reconciler` | the decisions that concern all services of a node |
 //! | `guard_watch` | a guard that has died, and a watchdog that fails to reset the machine |
 //!
-//! A service that uses DRBD has a further state machine for its copy of the data: [`crate::drbd`].
+//! A service with replicated data has a further state machine for its copy: [`crate::copies`].
 //!
 //! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md`.
 
@@ -93,6 +94,7 @@ mod known_units;
 mod maintenance;
 mod phase;
 mod plan;
+mod promotion;
 mod readiness;
 mod reconciler;
 mod remedy;
@@ -116,8 +118,8 @@ pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{
     check_result::CheckResult,
+    copies::{Pair, Replica, ServiceStanding},
     details::Interruption,
-    drbd::{Replica, ServiceStanding},
     times,
     units::Observation,
 };
@@ -205,7 +207,7 @@ pub struct Service {
     // The reasons to leave the service to another node.
     network_problem: Option<NetworkProblem>,
     storage: Storage,
-    /// This node's copy of the data, if the service uses DRBD.
+    /// This node's copy of the data, if the data is replicated.
     replica: Option<Replica>,
     /// The failure that causes the current stop. A restart or a back-off follows that stop.
     failure: Option<Failure>,
@@ -229,7 +231,7 @@ impl Service {
     /// Creates a service that is not connected, and has no plan yet.
     pub fn new(work: Work) -> Self {
         Self {
-            replica: work.drbd().map(|_| Replica::new(&work.name)),
+            replica: Replica::of(&work),
             work,
             assignment: Assignment::Unassigned,
             limits: TimeLimits::default(),
@@ -286,6 +288,11 @@ impl Service {
         &self.work
     }
 
+    /// The two nodes that have its data, if that is replicated.
+    pub fn pair(&self) -> Option<&Pair> {
+        self.replica.as_ref()?.pair()
+    }
+
     /// The last observation of its units.
     pub const fn units(&self) -> Option<&Observation> {
         self.units.last()
@@ -339,14 +346,15 @@ impl Service {
             _ if self.readiness.needs_peers() || self.failure.is_some() => true,
             _ if self.holds_lock() && self.storage.read_problem().is_some() => true,
             Phase::Active(health) => health.shows_symptoms() || self.network_problem.is_some(),
-            Phase::Idle | Phase::Stopping(_) => self.back_off.needs_peers(),
+            Phase::Idle | Phase::Stopping(_) | Phase::Demoting(_) => self.back_off.needs_peers(),
         }
     }
 
     /// Whether DRBD may promote this node's copy of the data although it is out of date, because
     /// the operator has accepted the loss of data for the present start (DR-08).
     pub fn may_promote_outdated_copy(&self) -> bool {
-        self.is_active() && self.replica.as_ref().is_some_and(Replica::was_started_with_loss)
+        self.is_active()
+            && matches!(&self.replica, Some(Replica::Drbd(drbd)) if drbd.was_started_with_loss())
     }
 
     /// When the addresses are announced next. All other timers can wait for the caller's next tick.
@@ -365,7 +373,7 @@ impl Service {
         is_waiting
             && matches!(self.phase, Phase::Idle)
             && !self.is_responsible()
-            && self.replica.is_none()
+            && (self.replica.is_none() || self.database().is_some_and(|copy| copy.is_at_rest()))
             && !self.readiness.is_in_doubt()
     }
 
@@ -407,7 +415,12 @@ impl Service {
             Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
             Input::Replaced { is_reset_expected } => self.on_replaced(now, is_reset_expected),
 
-            Input::Retry => self.back_off.reset(),
+            Input::Retry => {
+                self.back_off.reset();
+                if let Some(Replica::Postgresql(database)) = &mut self.replica {
+                    database.retry();
+                }
+            }
             Input::Restart => {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
@@ -431,11 +444,8 @@ impl Service {
             Input::DiskProbed { directory, result } => {
                 self.storage.on_result(now, &directory, result);
             }
-            Input::Drbd(input) => {
-                let standing = self.standing();
-                if let Some(replica) = &mut self.replica {
-                    replica.handle(now, input, standing);
-                }
+            input @ (Input::Copy(_) | Input::Drbd(_) | Input::Postgresql(_)) => {
+                self.on_replica_input(now, input);
             }
             Input::ReadyChecked(result) => self.on_readiness_result(now, result),
             Input::Checked(result) => self.on_check_result(now, result),
@@ -476,6 +486,18 @@ impl Service {
         std::mem::take(&mut self.actions)
     }
 
+    fn on_replica_input(&mut self, now: Instant, input: Input) {
+        let standing = self.standing();
+        match (&mut self.replica, input) {
+            (Some(replica), Input::Copy(input)) => replica.handle(now, &input, standing),
+            (Some(Replica::Drbd(drbd)), Input::Drbd(input)) => drbd.handle(now, input, standing),
+            (Some(Replica::Postgresql(database)), Input::Postgresql(input)) => {
+                database.handle(now, input);
+            }
+            _ => {}
+        }
+    }
+
     fn advance_replica(&mut self, now: Instant) {
         let standing = self.standing();
         if let Some(replica) = &mut self.replica {
@@ -483,15 +505,18 @@ impl Service {
         }
     }
 
-    /// What the state machine of the DRBD copy needs to know about the service.
-    const fn standing(&self) -> ServiceStanding {
+    /// What the state machine of the copy needs to know about the service.
+    fn standing(&self) -> ServiceStanding {
         ServiceStanding {
             is_connected: self.is_connected,
             is_assigned: self.assignment.plan().is_some(),
             holds_lock: self.holds_lock(),
             has_started: self.is_responsible(),
             is_active: self.is_active(),
+            is_stop_urgent: matches!(self.phase, Phase::Demoting(_))
+                && (self.failure.is_some() || !self.holds_lock()),
             is_in_maintenance: self.maintenance.covers_service(),
+            tolerance: self.limits.tolerance,
         }
     }
 
@@ -518,7 +543,7 @@ impl Service {
                 debug_assert!(is_held, "the service is active without its lock");
                 debug_assert_eq!(self.is_responsible(), self.work.unit.is_some());
             }
-            Phase::Stopping(_) => {}
+            Phase::Stopping(_) | Phase::Demoting(_) => {}
         }
         if self.addresses.is_some() {
             debug_assert!(self.holds_lock(), "the addresses have outlasted the lock");
@@ -585,15 +610,15 @@ impl Service {
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
         if let Some(plan) = assignment.plan() {
             self.limits = plan.limits;
-            self.set_drbd_pair(plan);
+            self.set_pair(plan);
         }
         self.assignment = assignment;
         self.update_disks();
     }
 
-    fn set_drbd_pair(&mut self, plan: &Plan) {
+    fn set_pair(&mut self, plan: &Plan) {
         if let Some((replica, pair)) = self.replica.as_mut().zip(plan.pair.as_ref()) {
-            replica.set_pair(pair);
+            replica.locks().set_pair(pair);
         }
     }
 
@@ -608,7 +633,7 @@ impl Service {
         self.successor = Successor::Unknown;
         self.fencing_memory.disconnect();
         if let Some(replica) = &mut self.replica {
-            replica.disconnect();
+            replica.locks().disconnect();
         }
     }
 

@@ -10,11 +10,12 @@ use super::{
     address::AddressTimers,
     health::Health,
     plan::Assignment,
+    promotion::Demotion,
     request::RequestState,
     stop::{OnFailure, Stop},
     storage::Condition,
 };
-use crate::{drbd::Replica, units::Observation};
+use crate::{copies::Replica, units::Observation};
 use cman_reports::{PlannedStop, Reason};
 use cman_types::Instant;
 use core::time::Duration;
@@ -34,6 +35,8 @@ pub(super) enum Phase {
     Active(Health),
     /// The units are being stopped, or their stop has failed.
     Stopping(Stop),
+    /// PostgreSQL is ceasing to be the primary.
+    Demoting(Demotion),
 }
 
 /// Whether the other nodes rely on this keeper to end the units.
@@ -51,6 +54,7 @@ pub(super) enum Responsibility {
 impl Service {
     /// Changes the phase if necessary, and then does what is due in the current phase.
     pub(super) fn advance_work(&mut self, now: Instant) {
+        self.follow_database(now);
         self.change_phase(now);
 
         // With `address_last`, the addresses are still missing when the units have come up. They
@@ -62,7 +66,7 @@ impl Service {
 
         let urgency = self.urgency(now);
         match &mut self.phase {
-            Phase::Idle => {}
+            Phase::Idle | Phase::Demoting(_) => {}
             Phase::Active(health) => {
                 // On a frozen file system, the health check runs only until it has shown that
                 // clients are affected. Each further run would just leave another request hanging
@@ -143,6 +147,7 @@ impl Service {
             || self.readiness.is_pending()
             || self.awaits_storage()
             || self.replica.as_ref().is_some_and(Replica::is_start_undecided)
+            || self.awaits_database()
     }
 
     pub(super) const fn awaits_systemd(&self) -> bool {
@@ -161,11 +166,14 @@ impl Service {
         if let Some(replica) = &mut self.replica {
             replica.on_start();
         }
-        self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
+        let database = self.work.postgresql().map(|_| "PostgreSQL".to_owned());
+        let is_address_first = !self.work.address_last && database.is_none();
+        self.phase = Phase::Active(Health::new(now, self.work.unit.clone().or(database)));
         self.update_maintenance(now);
 
-        // The addresses normally come first, so that the units can bind to them (KP-04).
-        if !self.work.address_last {
+        // The addresses normally come first, so that the units can bind to them (KP-04). But
+        // clients should not reach a database before it accepts writes.
+        if is_address_first {
             self.add_addresses(now);
         }
         if self.work.unit.is_some() {
@@ -196,6 +204,10 @@ impl Service {
         self.log(format!("stops: {reason}"));
         if let Phase::Active(health) = &mut self.phase {
             health.checks.cancel(&mut self.actions);
+        }
+        if self.database().is_some_and(|database| database.may_be_primary()) {
+            self.phase = Phase::Demoting(Demotion { reason, began_at: now });
+            return;
         }
         if self.work.unit.is_none() {
             self.finish_stop();

@@ -3,7 +3,7 @@
 //! The settings come in two parts. The [`Work`] defines what runs, and cannot change while the
 //! service is running. The [`Plan`] has the settings that can.
 
-use crate::drbd::Pair;
+use crate::{copies::Pair, postgresql::Replication};
 use cman_config::{
     Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step,
     service_settings::{STORAGE_TIMEOUT, Value},
@@ -31,7 +31,8 @@ pub struct Work {
     pub address_source: bool,
     /// The DRBD resources, mounts, systemd units and OCF agents, in the order in which they start.
     pub steps: Vec<Step>,
-    /// The systemd unit that starts the service; `None` if the service has only addresses.
+    /// The systemd unit that starts the service; `None` if the service has only addresses, or
+    /// PostgreSQL.
     pub unit: Option<String>,
     /// Whether the next holder waits until a node that has lost the lock is fenced.
     pub fencing: bool,
@@ -57,6 +58,11 @@ impl Work {
     /// The name of its DRBD resource, if it has one.
     pub fn drbd(&self) -> Option<&str> {
         self.steps.iter().find_map(Step::drbd)
+    }
+
+    /// Its replicated instance of PostgreSQL, if it has one.
+    pub fn postgresql(&self) -> Option<&str> {
+        self.steps.iter().find_map(Step::postgresql)
     }
 
     /// Whether the interface of an address may be missing until the steps have started, because one
@@ -109,7 +115,7 @@ pub struct Plan {
     pub maintenance_until: Option<u64>,
     /// How long the keeper waits for a disk and for a stop.
     pub limits: TimeLimits,
-    /// The two nodes of a service that uses DRBD.
+    /// The two nodes of a service with replicated data.
     pub pair: Option<Pair>,
 }
 
@@ -164,6 +170,7 @@ impl Plan {
                 partner,
                 partner_name: parsed.config.node_name(partner),
                 discarded: service.discarded_copy,
+                replication: Replication::of(service, &parsed.config, partner),
             }),
         })
     }

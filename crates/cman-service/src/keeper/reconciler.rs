@@ -224,7 +224,7 @@ impl Reconciler {
             if let Some((work, plan)) = same_name
                 && work.drbd() == service.work().drbd()
             {
-                service.set_drbd_pair(plan);
+                service.set_pair(plan);
             }
 
             missing.retain(|(work, _)| !work.overlaps(service.work()));

@@ -13,7 +13,7 @@ use super::{
     storage::Condition,
 };
 use crate::{
-    drbd::Replica,
+    copies::Replica,
     reports::{Holder, Reports},
 };
 use cman_config::{Config, ServiceConfig, Step};
@@ -167,7 +167,7 @@ impl Service {
                 match self.phase {
                     // A release lets the next node start at once, so it has to wait until the work
                     // has stopped completely (KP-04).
-                    Phase::Active(_) | Phase::Stopping(_) => true,
+                    Phase::Active(_) | Phase::Stopping(_) | Phase::Demoting(_) => true,
                     // The service may yet be restarted here.
                     Phase::Idle if self.failure.is_some() => true,
                     // The service has stopped or cannot start, so the lock is released, unless the
@@ -258,6 +258,7 @@ impl Service {
     fn work_state(&self, now: Instant) -> Option<HolderState> {
         match &self.phase {
             Phase::Stopping(stop) => Some(stop.state(now)),
+            Phase::Demoting(demotion) => Some(HolderState::Stopping(demotion.reason.clone())),
             Phase::Active(health) => {
                 let has_check = self.assignment.health_check().is_some();
                 let state = self.impairment(now).unwrap_or_else(|| health.state(now, has_check));
@@ -328,8 +329,8 @@ impl Service {
                 warnings.push(shortage::PROBLEM.to_owned());
             }
 
-            if let Some((replica, resource)) = self.replica.as_ref().zip(self.work.drbd()) {
-                warnings.extend(replica.warnings(resource, self.is_active()));
+            if let Some(replica) = &self.replica {
+                warnings.extend(replica.warnings(self.is_active()));
             }
             if !self.work.fencing && self.storage.has_block_device() {
                 let text =

@@ -52,6 +52,7 @@ impl Disk {
                     may_be_inactive: follows_activating_step,
                 }),
                 Step::Drbd(_) | Step::Unit(_) | Step::Agent(_) => follows_activating_step = true,
+                Step::Postgresql(_) => {}
             }
         }
 

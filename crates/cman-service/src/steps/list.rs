@@ -20,9 +20,9 @@ pub struct StepList {
 
 impl StepList {
     /// `None` if the service needs no generated unit, because it has no step, or only one systemd
-    /// unit.
+    /// unit, or PostgreSQL.
     pub fn new(service: &str, steps: &[Step]) -> Option<Self> {
-        let is_plain = matches!(steps, [] | [Step::Unit(_)]);
+        let is_plain = matches!(steps, [] | [Step::Unit(_) | Step::Postgresql(_)]);
         (!is_plain).then(|| Self { service: service.to_owned(), steps: steps.to_vec() })
     }
 
@@ -125,7 +125,7 @@ fn without_secrets(mut step: Step) -> Step {
     match &mut step {
         // The options of a mount may contain a password.
         Step::Mount(mount) => mount.options = None,
-        Step::Drbd(_) | Step::Unit(_) => {}
+        Step::Drbd(_) | Step::Postgresql(_) | Step::Unit(_) => {}
         Step::Agent(agent) => {
             let secrets = agent.parameters.iter().filter(|(name, _)| agent.is_secret(name));
             for name in Vec::from_iter(secrets.map(|(name, _)| name.clone())) {
@@ -148,6 +148,7 @@ enum StepForm {
     Unit(String),
     Agent(#[serde(with = "AgentForm")] Agent),
     Drbd(String),
+    Postgresql(String),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -5,7 +5,10 @@
 //! be changed.
 
 use super::*;
-use crate::fencing::writers::{HeldLocks, Token};
+use crate::fencing::{
+    seizures::Seizure,
+    writers::{HeldLocks, Token},
+};
 use cman_types::{Incarnation, Salt, lock::LockName};
 
 const WRITTEN_BY_0_4_0: &str =
@@ -49,7 +52,7 @@ fn memory() -> Memory {
     writers.add((NODE, CURRENT_MACHINE), held_locks());
 
     let nodes = [(NODE, record)].into();
-    Memory { machine: OWN_MACHINE, is_complete: true, nodes, writers, streak: None }
+    Memory { machine: OWN_MACHINE, is_complete: true, nodes, writers, ..Memory::default() }
 }
 
 /// Reads a sample, whose last line has the bytes in hexadecimal.
@@ -81,6 +84,7 @@ fn the_streak_of_release_0_5_0_is_read() {
 
 #[test]
 fn the_memory_of_release_0_8_0_is_read() {
-    let expected = Memory { streak: Some(5), ..memory() };
+    let seizures = [(NODE, Seizure { epoch: EPOCH })].into();
+    let expected = Memory { streak: Some(5), seizures, ..memory() };
     assert_eq!(read_all(&bytes_of(WRITTEN_BY_0_8_0)), Ok(expected));
 }

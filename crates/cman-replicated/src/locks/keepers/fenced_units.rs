@@ -41,7 +41,8 @@ impl Locks {
             Some(token) => self.units.held.insert(name.clone(), Token(token)),
             None => self.units.held.remove(name),
         };
-        self.units.has_changed |= before != token.map(Token);
+        // The members have to store the seizure of a copy lock too (LK-22).
+        self.units.has_changed |= before != token.map(Token) || self.victim_of(name).is_some();
     }
 
     pub(crate) fn take_holdings_changed(&mut self) -> bool {

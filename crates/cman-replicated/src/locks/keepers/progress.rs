@@ -25,6 +25,7 @@ impl Locks {
     /// after each input, so that no grant has to wait for the next input.
     pub(crate) fn advance(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
         self.set_lease(now, lease_end, out);
+        self.end_void_tenure(now, out);
 
         // One timer serves all requests. Each request that still has a deadline sets it again
         // below.
@@ -203,11 +204,15 @@ impl Locks {
         out: &mut Outbox,
     ) {
         let number = entry.number;
-        let may_start = !entry.is_revoked && self.hindrance_of_entry(now, entry, ahead).is_none();
+        let may_start = !entry.is_revoked
+            && !self.is_void(entry)
+            && self.hindrance_of_entry(now, entry, ahead).is_none();
         match self.tenure() {
             // A unit that needs fencing may start only when the other members have stored its
-            // holder on their disks. The request keeps the lock until then (FR-18).
-            Some(_) if may_start && self.is_unstored(entry) => {}
+            // holder on their disks. The request keeps the lock until then (FR-18). The
+            // same holds for the copy lock of an absent node (LK-22).
+            Some(_)
+                if may_start && (self.is_unstored(entry) || self.is_seizure_unstored(entry)) => {}
             Some(tenure) if may_start => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
                 self.record_grant(&entry.terms.name, token);
@@ -281,6 +286,10 @@ impl Locks {
         let needs_new_view = self.token_floor.needed_epoch(self.table.epoch).is_some();
         let awaits_clock = self.clock_wait_end(now).is_some();
         if needs_new_view || awaits_clock || self.lacks_storage(terms.kind) {
+            return Some(Hindrance::Waiting);
+        }
+
+        if self.is_seizure_hindered(&terms.name) {
             return Some(Hindrance::Waiting);
         }
 

@@ -14,7 +14,8 @@
 use super::{events, state};
 use crate::{
     Action,
-    drbd::{Chore, CopyLock, DrbdAction, DrbdInput, Pair, PartnerView, Replica, ServiceStanding},
+    copies::{CopyAction, CopyInput, CopyLock, Pair, PartnerView, Report, ServiceStanding},
+    drbd::{Chore, DrbdAction, DrbdInput, Replica},
 };
 use cman_ipc::locks::ListedLock;
 use cman_types::{Instant, NodeId};
@@ -38,8 +39,8 @@ enum Caller {
 }
 
 /// The answers to the first call of the handler.
-const AGREE: DrbdAction = DrbdAction::Answer { call: 1, may_continue: true };
-const REFUSE: DrbdAction = DrbdAction::Answer { call: 1, may_continue: false };
+const AGREE: Action = Action::Drbd(DrbdAction::Answer { call: 1, may_continue: true });
+const REFUSE: Action = Action::Drbd(DrbdAction::Answer { call: 1, may_continue: false });
 
 /// The copy on n2, whose partner is n1.
 struct Fixture {
@@ -53,35 +54,37 @@ fn node(id: u32) -> NodeId {
 }
 
 fn pair(discarded: Option<NodeId>) -> Pair {
-    Pair { own: node(2), partner: node(1), partner_name: "n1".to_owned(), discarded }
+    Pair {
+        own: node(2),
+        partner: node(1),
+        partner_name: "n1".to_owned(),
+        discarded,
+        replication: Default::default(),
+    }
 }
 
-fn requests(actions: &[DrbdAction], wanted: CopyLock) -> bool {
-    actions.iter().any(|action| matches!(action, DrbdAction::Request(lock, _) if *lock == wanted))
+fn requests(actions: &[Action], wanted: CopyLock) -> bool {
+    actions.iter().any(
+        |action| matches!(action, Action::Copy(CopyAction::Request(lock, _)) if *lock == wanted),
+    )
 }
 
-fn confirms_partner(actions: &[DrbdAction]) -> bool {
+fn confirms_partner(actions: &[Action]) -> bool {
     actions.iter().any(|action| {
-        let DrbdAction::Publish(Some(terms)) = action else { return false };
+        let Action::Copy(CopyAction::Publish(Some(terms))) = action else { return false };
         let node = node(2);
         let locks = [ListedLock { node, terms: terms.clone(), token: None, hindrance: None }];
-        crate::drbd::Report::all("db", &locks)[&node].confirms == Some(PARTNER_TOKEN)
+        Report::all("db", &locks)[&node].confirms == Some(PARTNER_TOKEN)
     })
 }
 
 impl Fixture {
     /// An idle node with safe settings, whose first reading has had this output.
     fn showing(output: &str) -> Self {
-        let mut replica = Replica::new("db");
-        replica.set_pair(&pair(None));
-        let service = ServiceStanding {
-            is_connected: true,
-            is_assigned: true,
-            holds_lock: false,
-            has_started: false,
-            is_active: false,
-            is_in_maintenance: false,
-        };
+        let mut replica = Replica::new("db", "r0");
+        replica.locks.set_pair(&pair(None));
+        let service =
+            ServiceStanding { is_connected: true, is_assigned: true, ..ServiceStanding::default() };
         let mut fixture = Self { replica, service, now: Instant::ZERO };
         fixture.on(DrbdInput::Examined(Ok(Vec::new())));
         fixture.read(output);
@@ -90,33 +93,39 @@ impl Fixture {
 
     fn confirmed_standby() -> Self {
         let mut fixture = Self::showing(events!("connected-secondary"));
-        fixture.on(DrbdInput::Granted(CopyLock::Own, TOKEN));
-        fixture
-            .on(DrbdInput::Table(PartnerView { confirms: Some(TOKEN), ..PartnerView::default() }));
+        fixture.on_copy(CopyInput::Granted(CopyLock::Own, TOKEN));
+        fixture.on_copy(CopyInput::Table(PartnerView {
+            confirms: Some(TOKEN),
+            ..PartnerView::default()
+        }));
         fixture
     }
 
-    fn advance(&mut self) -> Vec<DrbdAction> {
+    fn advance(&mut self) -> Vec<Action> {
         let actions = self.replica.advance(self.now, self.service).into_iter();
-        let of_drbd = |action| if let Action::Drbd(action) = action { Some(action) } else { None };
-        actions.filter_map(of_drbd).collect()
+        actions.filter(|action| !matches!(action, Action::Log(_))).collect()
     }
 
-    fn on(&mut self, input: DrbdInput) -> Vec<DrbdAction> {
+    fn on(&mut self, input: DrbdInput) -> Vec<Action> {
         self.replica.handle(self.now, input, self.service);
         self.advance()
     }
 
-    fn begin_reading(&mut self) -> Vec<DrbdAction> {
+    fn on_copy(&mut self, input: CopyInput) -> Vec<Action> {
+        self.replica.on_copy_input(self.now, &input, self.service);
+        self.advance()
+    }
+
+    fn begin_reading(&mut self) -> Vec<Action> {
         self.now += Duration::from_secs(1);
         self.advance()
     }
 
-    fn finish_reading(&mut self, output: &str) -> Vec<DrbdAction> {
+    fn finish_reading(&mut self, output: &str) -> Vec<Action> {
         self.on(DrbdInput::Read(Ok(Some(state(output)))))
     }
 
-    fn read(&mut self, output: &str) -> Vec<DrbdAction> {
+    fn read(&mut self, output: &str) -> Vec<Action> {
         self.begin_reading();
         self.finish_reading(output)
     }
@@ -131,7 +140,7 @@ impl Fixture {
         };
     }
 
-    fn call_handler(&mut self, caller: Caller) -> Vec<DrbdAction> {
+    fn call_handler(&mut self, caller: Caller) -> Vec<Action> {
         self.on(DrbdInput::PeerLost { call: 1, is_primary: caller == Caller::Primary })
     }
 
@@ -164,17 +173,17 @@ fn without_a_confirmation_only_the_mark_or_a_peer_with_a_disk_makes_a_candidate(
 #[test]
 fn a_confirmation_outlasts_the_partner_but_not_the_copy_lock() {
     let wanted = PartnerView { wanted_token: Some(TOKEN), ..PartnerView::default() };
-    for end in [DrbdInput::Ended(CopyLock::Own), DrbdInput::Table(wanted)] {
+    for end in [CopyInput::Ended(CopyLock::Own), CopyInput::Table(wanted)] {
         let mut fixture = Fixture::confirmed_standby();
         // The partner dies: its report disappears, and DRBD loses the connection.
-        fixture.on(DrbdInput::Table(PartnerView::default()));
+        fixture.on_copy(CopyInput::Table(PartnerView::default()));
         fixture.read(events!("secondary-peer-lost"));
         assert!(fixture.is_candidate());
 
         // The lock is lost, or the partner asks for it. The next grant is not confirmed.
-        assert!(fixture.on(end).contains(&DrbdAction::Release(CopyLock::Own)));
+        assert!(fixture.on_copy(end).contains(&Action::Copy(CopyAction::Release(CopyLock::Own))));
         assert!(requests(&fixture.begin_reading(), CopyLock::Own));
-        fixture.on(DrbdInput::Granted(CopyLock::Own, LATER_TOKEN));
+        fixture.on_copy(CopyInput::Granted(CopyLock::Own, LATER_TOKEN));
         assert!(!fixture.is_candidate());
     }
 }
@@ -183,7 +192,11 @@ fn a_confirmation_outlasts_the_partner_but_not_the_copy_lock() {
 #[test]
 fn a_disk_that_was_outdated_does_not_get_its_confirmation_back() {
     let mut fixture = Fixture::confirmed_standby();
-    assert!(fixture.read(events!("outdated")).contains(&DrbdAction::Release(CopyLock::Own)));
+    assert!(
+        fixture
+            .read(events!("outdated"))
+            .contains(&Action::Copy(CopyAction::Release(CopyLock::Own)))
+    );
     fixture.read(events!("connected-peer-diskless-stale"));
     assert!(!fixture.is_candidate());
 }
@@ -195,7 +208,11 @@ fn the_node_that_runs_the_service_keeps_its_copy_lock() {
     let mut fixture = Fixture::confirmed_standby();
     fixture.start();
     let wanted = PartnerView { wanted_token: Some(TOKEN), ..PartnerView::default() };
-    assert!(!fixture.on(DrbdInput::Table(wanted)).contains(&DrbdAction::Release(CopyLock::Own)));
+    assert!(
+        !fixture
+            .on_copy(CopyInput::Table(wanted))
+            .contains(&Action::Copy(CopyAction::Release(CopyLock::Own)))
+    );
 }
 
 /// Otherwise the token may have been granted after the connection was lost (DR-05).
@@ -203,8 +220,10 @@ fn the_node_that_runs_the_service_keeps_its_copy_lock() {
 fn only_a_reading_that_began_after_the_token_was_seen_confirms_it() {
     let mut fixture = Fixture::showing(events!("connected-primary"));
     fixture.begin_reading();
-    fixture
-        .on(DrbdInput::Table(PartnerView { token: Some(PARTNER_TOKEN), ..PartnerView::default() }));
+    fixture.on_copy(CopyInput::Table(PartnerView {
+        token: Some(PARTNER_TOKEN),
+        ..PartnerView::default()
+    }));
     // The first reading is too old, and the second one shows that the partner is not in sync.
     assert!(!confirms_partner(&fixture.finish_reading(events!("connected-primary"))));
     assert!(!confirms_partner(&fixture.read(events!("sync-source"))));
@@ -221,7 +240,7 @@ fn a_diskless_primary_confirms_only_if_it_has_started_on_its_own_disk() {
             fixture.read(events!("connected-primary"));
         }
         let view = PartnerView { token: Some(PARTNER_TOKEN), ..PartnerView::default() };
-        fixture.on(DrbdInput::Table(view));
+        fixture.on_copy(CopyInput::Table(view));
         let actions = fixture.read(events!("diskless-primary"));
         assert_eq!(confirms_partner(&actions), has_run_on_own_disk);
     }
@@ -232,10 +251,12 @@ fn a_diskless_primary_confirms_only_if_it_has_started_on_its_own_disk() {
 fn the_confirmation_of_a_diskless_peer_counts_unless_this_copy_was_discarded() {
     for discarded in [None, Some(node(2))] {
         let mut fixture = Fixture::showing(events!("connected-peer-diskless-stale"));
-        fixture.replica.set_pair(&pair(discarded));
-        fixture.on(DrbdInput::Granted(CopyLock::Own, TOKEN));
-        fixture
-            .on(DrbdInput::Table(PartnerView { confirms: Some(TOKEN), ..PartnerView::default() }));
+        fixture.replica.locks.set_pair(&pair(discarded));
+        fixture.on_copy(CopyInput::Granted(CopyLock::Own, TOKEN));
+        fixture.on_copy(CopyInput::Table(PartnerView {
+            confirms: Some(TOKEN),
+            ..PartnerView::default()
+        }));
         assert_eq!(fixture.is_candidate(), discarded.is_none());
     }
 }
@@ -246,8 +267,8 @@ fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
     // The partner runs the service alone, and then disappears.
     let view = PartnerView { has_service: true, runs_alone: true, ..PartnerView::default() };
-    fixture.on(DrbdInput::Table(view));
-    fixture.on(DrbdInput::Table(PartnerView::default()));
+    fixture.on_copy(CopyInput::Table(view));
+    fixture.on_copy(CopyInput::Table(PartnerView::default()));
     fixture.read(events!("mark-after-boot"));
     assert!(!fixture.is_candidate());
 
@@ -261,13 +282,14 @@ fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
 #[test]
 fn of_two_marks_only_the_one_that_the_operator_has_chosen_counts() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
-    fixture.on(DrbdInput::Table(PartnerView { has_mark: Some(true), ..PartnerView::default() }));
+    fixture
+        .on_copy(CopyInput::Table(PartnerView { has_mark: Some(true), ..PartnerView::default() }));
     assert!(!fixture.is_candidate());
-    fixture.on(DrbdInput::Table(PartnerView::default()));
+    fixture.on_copy(CopyInput::Table(PartnerView::default()));
     assert!(!fixture.is_candidate(), "the partner's death proves nothing");
 
     // The operator discards the partner's copy.
-    fixture.replica.set_pair(&pair(Some(node(1))));
+    fixture.replica.locks.set_pair(&pair(Some(node(1))));
     assert!(fixture.is_candidate());
 }
 
@@ -280,7 +302,9 @@ fn a_start_waits_for_a_reading_that_began_after_the_grant() {
     fixture.replica.read_before_start();
     // The reading that was in progress is too old, so a second one begins at once.
     assert!(
-        fixture.finish_reading(events!("connected-secondary")).contains(&DrbdAction::Read(None))
+        fixture
+            .finish_reading(events!("connected-secondary"))
+            .contains(&Action::Drbd(DrbdAction::Read(None)))
     );
     assert!(fixture.replica.is_start_undecided());
     fixture.finish_reading(events!("connected-secondary"));
@@ -318,8 +342,8 @@ fn the_handler_agrees_only_after_the_copy_lock_of_the_partner_was_granted() {
 
     // The grant may be older than a second call, which therefore needs another one.
     fixture.on(DrbdInput::PeerLost { call: 2, is_primary: true });
-    let actions = fixture.on(DrbdInput::Granted(CopyLock::Partner, LATER_TOKEN));
-    assert_eq!(actions[..2], [DrbdAction::Release(CopyLock::Partner), AGREE]);
+    let actions = fixture.on_copy(CopyInput::Granted(CopyLock::Partner, LATER_TOKEN));
+    assert_eq!(actions[..2], [Action::Copy(CopyAction::Release(CopyLock::Partner)), AGREE]);
     assert!(requests(&actions, CopyLock::Partner) && actions.len() == 3);
 }
 
@@ -335,7 +359,7 @@ fn a_stop_ends_a_promotion_but_a_frozen_primary_still_gets_its_answer() {
         fixture.service =
             ServiceStanding { holds_lock: false, is_active: false, ..fixture.service };
         assert_eq!(fixture.advance().contains(&REFUSE), caller == Caller::Promotion);
-        let actions = fixture.on(DrbdInput::Granted(CopyLock::Partner, LATER_TOKEN));
+        let actions = fixture.on_copy(CopyInput::Granted(CopyLock::Partner, LATER_TOKEN));
         assert_eq!(actions.contains(&AGREE), caller == Caller::Primary);
     }
 }
@@ -344,7 +368,7 @@ fn a_stop_ends_a_promotion_but_a_frozen_primary_still_gets_its_answer() {
 #[test]
 fn the_mark_of_a_discarded_copy_does_not_count() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
-    fixture.replica.set_pair(&pair(Some(node(2))));
+    fixture.replica.locks.set_pair(&pair(Some(node(2))));
     assert!(!fixture.is_candidate());
     fixture.read(events!("connected-secondary"));
     assert!(fixture.is_candidate());
@@ -354,9 +378,9 @@ fn the_mark_of_a_discarded_copy_does_not_count() {
 #[test]
 fn an_accepted_loss_needs_the_partner_discarded_and_counts_only_once() {
     let mut fixture = Fixture::showing(events!("outdated"));
-    fixture.on(DrbdInput::AcceptLoss);
+    fixture.on_copy(CopyInput::AcceptLoss);
     assert!(!fixture.is_candidate());
-    fixture.replica.set_pair(&pair(Some(node(1))));
+    fixture.replica.locks.set_pair(&pair(Some(node(1))));
     assert!(fixture.is_candidate());
 
     fixture.start();
@@ -370,7 +394,7 @@ fn a_secondary_without_a_disk_is_disconnected_but_a_primary_is_not() {
     let disconnects = |output: &str| {
         Fixture::showing(output)
             .begin_reading()
-            .contains(&DrbdAction::Read(Some(Chore::Disconnect)))
+            .contains(&Action::Drbd(DrbdAction::Read(Some(Chore::Disconnect))))
     };
     assert!(!disconnects(events!("diskless-primary")));
     assert!(disconnects(&events!("diskless-primary").replace("role:Primary", "role:Secondary")));
@@ -382,10 +406,11 @@ impl Fixture {
     fn attempts(&mut self, seconds: u32, usual: &str, after_attempt: &str) -> Vec<u32> {
         let is_attempt = |_: &u32| {
             let actions = self.begin_reading();
-            if actions.contains(&DrbdAction::Read(Some(Chore::Examine))) {
+            if actions.contains(&Action::Drbd(DrbdAction::Read(Some(Chore::Examine)))) {
                 self.on(DrbdInput::Examined(Ok(Vec::new())));
             }
-            let is_attempt = actions.contains(&DrbdAction::Read(Some(Chore::Connect)));
+            let is_attempt =
+                actions.contains(&Action::Drbd(DrbdAction::Read(Some(Chore::Connect))));
             self.finish_reading(if is_attempt { after_attempt } else { usual });
             is_attempt
         };
@@ -395,7 +420,7 @@ impl Fixture {
     /// The warnings after ten readings with this output.
     fn lasting_warnings(&mut self, output: &str) -> String {
         self.attempts(10, output, output);
-        self.replica.warnings("r0", IS_ACTIVE).collect()
+        self.replica.warnings(IS_ACTIVE).collect()
     }
 }
 
@@ -440,7 +465,7 @@ fn each_lasting_anomaly_causes_a_warning() {
         (events!("sync-source").replace("SyncSource", "PausedSyncS"), "is paused"),
     ] {
         let mut fixture = Fixture::showing(&output);
-        assert_eq!(fixture.replica.warnings("r0", IS_ACTIVE).count(), 0, "after one reading");
+        assert_eq!(fixture.replica.warnings(IS_ACTIVE).count(), 0, "after one reading");
         assert!(fixture.lasting_warnings(&output).contains(words), "{words}");
         assert_eq!(fixture.lasting_warnings(healthy), "");
     }

@@ -2,7 +2,7 @@
 //! state of its copy and of its connection. A copy is *discarded* if an operator has decided to
 //! continue with the other one.
 
-use crate::drbd::{alarms, table::Report};
+use crate::copies::{Report, alarms};
 use cman_config::Config;
 use cman_ipc::{
     copies::{CopyLink, CopyLink::*, CopyState, CopyState::*, DataCopy},
@@ -36,7 +36,7 @@ fn texts(config: &Config, copies: [(CopyState, CopyLink); 2]) -> Vec<String> {
         let node = NodeId::new(id).unwrap();
         let synced_percent = (state == Resynchronizing).then_some(42);
         let copy = DataCopy { state, link, synced_percent, ..DataCopy::unknown(node) };
-        let terms = Report { copy, confirms: None, has_mark: false }.terms("db").unwrap();
+        let terms = Report::new(copy).terms("db").unwrap();
         ListedLock { node, terms, token: None, hindrance: None }
     });
     alarms(config, &listed.collect::<Vec<_>>()).into_iter().map(|alarm| alarm.text).collect()

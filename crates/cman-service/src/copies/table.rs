@@ -1,4 +1,4 @@
-//! How the two nodes of a DRBD service communicate through the cluster's lock table.
+//! How the two nodes with a copy of a service's data communicate through the cluster's lock table.
 //!
 //! Each node holds a *copy lock* while its copy is up to date. The partner *confirms* the fencing
 //! token of that grant after it has seen the copies in sync. A node that wants to write without its
@@ -16,7 +16,7 @@ use cman_ipc::{
 use cman_reports::{Content, Topic};
 use cman_types::{
     NodeId,
-    lock::{BadLockName, LockKind, LockName, LockTerms},
+    lock::{BadLockName, COPY_PREFIX, LockName, LockTerms},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,37 +30,21 @@ pub enum CopyLock {
     Partner,
 }
 
-/// The payload of a request for a copy lock: which copy the lock stands for.
-#[derive(Serialize, Deserialize)]
-struct LockedCopy {
-    service: String,
-    /// The id of the node that has the copy.
-    owner: u32,
-}
-
-impl Content for LockedCopy {
-    const TOPIC: Topic = Topic::CopyLock;
-}
-
-/// The request for the copy lock of the node `owner`.
-pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadLockName> {
-    let name = LockName::internal(&format!("drbd/lock/{service}/{owner}"))?;
-    let payload = LockedCopy { service: service.to_owned(), owner: owner.get() }.to_payload();
-    // The kind of a lock decides how long the next holder waits for a former one that was lost. No
-    // work runs under this lock, so it has the kind with the shortest wait, `Address`. In
-    // particular, frozen writes do not have to wait until a dead standby has been fenced.
-    Ok(LockTerms { kind: LockKind::Address, payload, ..LockTerms::new(name) })
-}
-
 /// What a keeper publishes about its copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
     pub copy: DataCopy,
     /// The fencing token of the partner's copy lock that this node confirms (DR-05).
     pub confirms: Option<u64>,
-    /// Whether DRBD has stored on this node that the peer is outdated, so that this node wrote
-    /// last. This is called the *mark*.
+    /// Whether this node has stored that it wrote last, and alone. This is called the *mark*.
     pub has_mark: bool,
+    /// With PostgreSQL, the generation of the service that the keeper goes by (PG-08).
+    pub generation: u64,
+    /// With PostgreSQL, whether this is a primary with the mark from which the partner may repair
+    /// its own copy (PG-07).
+    pub is_source: bool,
+    /// With PostgreSQL, whether the keeper's last attempt to change the copy has failed.
+    pub has_failed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,39 +58,56 @@ impl Content for ReportMessage {
 }
 
 impl Report {
+    /// A report that says nothing but the state of the copy.
+    #[must_use]
+    pub const fn new(copy: DataCopy) -> Self {
+        Self {
+            copy,
+            confirms: None,
+            has_mark: false,
+            generation: 0,
+            is_source: false,
+            has_failed: false,
+        }
+    }
+
     /// The request that publishes the report.
     pub fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
-        let name = LockName::internal(&format!("drbd/report/{service}"))?;
+        let name = LockName::new(format!("{COPY_PREFIX}report/{service}"))?;
         Ok(ReportMessage { service: service.to_owned(), report: *self }.to_message(name))
     }
 
     /// The reports about a service. A node has two for a moment when it replaces its report, and
     /// the newer one is listed last.
-    pub(super) fn all(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
+    pub fn all(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
         let messages = ReportMessage::all(locks).filter(|(_, message)| message.service == service);
         messages.map(|(node, message)| (node, message.report)).collect()
     }
 }
 
-/// What the table of locks tells a keeper about the other node of a DRBD service.
+/// What the table of locks tells a keeper about the node with the other copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartnerView {
     /// The fencing token with which the partner holds its own copy lock.
-    pub(super) token: Option<u64>,
+    pub(crate) token: Option<u64>,
     /// The fencing token of this node that the partner confirms.
-    pub(super) confirms: Option<u64>,
+    pub(crate) confirms: Option<u64>,
     /// The fencing token of this node, if the partner is waiting to take that lock away.
-    pub(super) wanted_token: Option<u64>,
+    pub(crate) wanted_token: Option<u64>,
     /// Whether the partner holds the lock of the service.
-    pub(super) has_service: bool,
+    pub(crate) has_service: bool,
     /// Whether, in addition, its copy is current and not connected to this one.
-    pub(super) runs_alone: bool,
+    pub(crate) runs_alone: bool,
     /// Whether the partner has the mark that it wrote last; `None` if its copy cannot be read.
-    pub(super) has_mark: Option<bool>,
+    pub(crate) has_mark: Option<bool>,
+    /// The generation that the partner goes by.
+    pub(crate) generation: u64,
+    /// Whether this node may repair its copy from that of the partner.
+    pub(crate) is_source: bool,
 }
 
 impl PartnerView {
-    /// The view of the node `own` for each service whose keepers report on DRBD.
+    /// The view of the node `own` for each service whose keepers report on copies.
     pub fn all(locks: &[ListedLock], own: NodeId) -> BTreeMap<String, Self> {
         let services: BTreeSet<_> =
             ReportMessage::all(locks).map(|(_, message)| message.service).collect();
@@ -118,17 +119,17 @@ impl PartnerView {
         let mut own_token = None;
         let mut is_own_lock_wanted = false;
         for lock in locks {
-            let copy = LockedCopy::of(&lock.terms).filter(|copy| copy.service == service);
-            let Some(LockedCopy { owner, .. }) = copy else { continue };
+            let copy = lock.terms.name.copy().filter(|(name, _)| *name == service);
+            let Some((_, owner)) = copy else { continue };
             // `owner` is the node whose copy the lock stands for, and `lock.node` has made the
             // request. They differ if a node wants to take its partner's lock away.
-            let is_from_owner = owner == lock.node.get();
+            let is_from_owner = owner == lock.node;
             let is_from_this_node = lock.node == own;
             if is_from_owner && is_from_this_node {
                 own_token = own_token.max(lock.token);
             } else if is_from_owner {
                 view.token = view.token.max(lock.token);
-            } else if !is_from_this_node && owner == own.get() {
+            } else if !is_from_this_node && owner == own {
                 is_own_lock_wanted = true;
             }
         }
@@ -139,6 +140,10 @@ impl PartnerView {
         let mut reports = Report::all(service, locks);
         reports.remove(&own);
         view.confirms = reports.values().find_map(|report| report.confirms);
+        if let Some(report) = reports.values().next() {
+            view.generation = report.generation;
+            view.is_source = report.is_source;
+        }
         let is_readable = |report: &&Report| {
             !matches!(report.copy.state, CopyState::Unknown | CopyState::DiskFailed)
         };
@@ -169,7 +174,8 @@ mod tests {
             hindrance: None,
         };
         let copy = DataCopy { state: CopyState::Current, ..DataCopy::unknown(n2) };
-        let report = Report { copy, confirms: Some(7), has_mark: true };
+        let report = Report { confirms: Some(7), has_mark: true, ..Report::new(copy) };
+        let lock_terms = |service, owner| LockName::of_copy(service, owner).map(LockTerms::new);
         let locks = [
             listed(n1, lock_terms("db", n1), Some(7)),
             listed(n2, lock_terms("db", n1), None),

@@ -1,104 +1,24 @@
-//! The two copies of a DRBD service as users see them, and the alarms about them (DR-09).
+//! The alarms about the two copies of a DRBD service (DR-09).
 //!
-//! Each of the two nodes reports the state of its own copy. A copy is *current* if it provably has
-//! every acknowledged write. It is *unconfirmed* if it looks in sync, but the partner has not
-//! confirmed that yet. It is *discarded*, or given up, if an operator has decided to continue with
-//! the other copy. The *holder* is the node that runs the service.
+//! A copy is *current* if it provably has every acknowledged write. It is *unconfirmed* if it looks
+//! in sync, but the partner has not confirmed that yet. It is *discarded*, or given up, if an
+//! operator has decided to continue with the other copy. The *holder* runs the service.
 
-use super::table::Report;
-use crate::reports::Reports;
-use cman_config::{Config, ServiceConfig};
+use crate::copies::{Subject, override_command};
 use cman_ipc::{
     copies::{CopyLink, CopyState, DataCopy},
-    diagnosis::ServicePlaces,
-    locks::ListedLock,
     problems::{Outlook, Problem, ProblemCode},
 };
-use cman_types::NodeId;
-
-/// The copies of a service, in the order of its nodes. There are none if it does not use DRBD.
-pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
-    if service.drbd().is_none() {
-        return Vec::new();
-    }
-    let reports = Report::all(&service.name, locks);
-    let copy = |&node: &NodeId| match reports.get(&node) {
-        Some(report) => DataCopy { node, ..report.copy },
-        None => DataCopy::unknown(node),
-    };
-    let mut copies: Vec<_> = service.nodes.iter().map(copy).collect();
-
-    // A standby can take seconds to notice that its partner has gone on without it, and reports an
-    // unconfirmed copy until then. The partner's report shows that this copy is really out of date.
-    let is_alone =
-        |copy: &DataCopy| copy.state == CopyState::Current && copy.link != CopyLink::Connected;
-    if copies.iter().any(is_alone) {
-        for copy in copies.iter_mut().filter(|copy| copy.state == CopyState::Unconfirmed) {
-            copy.state = CopyState::OutOfDate;
-        }
-    }
-    copies
-}
-
-/// Removes from `places.candidates`, the nodes that could run the service, those that depend on
-/// their partner's copy. Examples are a standby that is not confirmed yet, and a holder whose own
-/// disk has failed.
-pub fn narrow_places(places: &mut ServicePlaces, service: &ServiceConfig, locks: &[ListedLock]) {
-    for copy in copies(service, locks) {
-        if copy.state != CopyState::Current {
-            places.candidates.retain(|node| *node != copy.node);
-        }
-    }
-}
-
-/// The command that starts a service with the copy on `node`, even if that copy lacks writes.
-pub fn override_command(service: &str, node: &str) -> String {
-    format!("cman service start {service} --accept-data-loss {node}")
-}
-
-/// The alarms for all copies that do not protect their service at present.
-pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
-    let mut alarms = Vec::new();
-    for service in &config.services {
-        let (Some(resource), &[first, second]) = (service.drbd(), &copies(service, locks)[..])
-        else {
-            continue;
-        };
-        let holder = Reports::of(&service.name, locks).holder().map(|holder| holder.node);
-        for (copy, other) in [(first, second), (second, first)] {
-            let subject = Subject {
-                service,
-                resource,
-                copy,
-                other,
-                node: config.node_name(copy.node),
-                partner: config.node_name(other.node),
-                holder,
-            };
-            let alarm = subject.alarm().or_else(|| subject.discarded_alarm());
-            alarms.extend(alarm.map(|alarm| alarm.on(copy.node).of_service(&service.name)));
-        }
-    }
-    alarms
-}
-
-/// One copy, with everything that an alarm about it mentions.
-struct Subject<'a> {
-    service: &'a ServiceConfig,
-    resource: &'a str,
-    copy: DataCopy,
-    other: DataCopy,
-    /// The names of the nodes that have `copy` and `other`.
-    node: String,
-    partner: String,
-    holder: Option<NodeId>,
-}
 
 impl Subject<'_> {
+    pub(crate) fn drbd_alarm(&self, resource: &str) -> Option<Problem> {
+        self.alarm(resource).or_else(|| self.discarded_alarm())
+    }
+
     /// The alarm about the state of this copy. In `advising(a, b)`, `b` is the command that the
     /// operator should run, and `a` is the text that leads to it.
-    fn alarm(&self) -> Option<Problem> {
-        let Self { resource, node, partner, .. } = self;
+    fn alarm(&self, resource: &str) -> Option<Problem> {
+        let Self { node, partner, .. } = self;
         let name = &self.service.name;
         let problem = |what: &str| {
             let text = format!("the copy of service {name} on {node} {what}");
@@ -106,7 +26,7 @@ impl Subject<'_> {
         };
         let is_other_current = self.other.state == CopyState::Current;
         Some(match self.copy.state {
-            CopyState::DiskFailed => self.disk_alarm(),
+            CopyState::DiskFailed => self.disk_alarm(resource),
             // Either replication works, or the other copy has an alarm that explains why it does
             // not.
             CopyState::Current if self.copy.link == CopyLink::Connected || !is_other_current => {
@@ -115,7 +35,9 @@ impl Subject<'_> {
             // Both copies are still current, but this one is disconnected. That is reported only
             // for the standby.
             CopyState::Current if self.holder == Some(self.copy.node) => return None,
-            CopyState::Current => self.with_repair(problem("is not connected to the other one")),
+            CopyState::Current => {
+                self.with_repair(resource, problem("is not connected to the other one"))
+            }
             // If the partner reports too, it will confirm this copy in a moment.
             CopyState::Unconfirmed if self.other.state != CopyState::Unknown => return None,
             CopyState::Unconfirmed => problem(&format!(
@@ -133,10 +55,12 @@ impl Subject<'_> {
             {
                 return None;
             }
-            CopyState::OutOfDate if is_other_current => self.with_repair(problem("is out of date")),
+            CopyState::OutOfDate if is_other_current => {
+                self.with_repair(resource, problem("is out of date"))
+            }
             // Both nodes are up, so DRBD finds the newer copy as soon as they connect.
             CopyState::OutOfDate if self.other.state == CopyState::OutOfDate => {
-                self.with_repair(problem("may be out of date"))
+                self.with_repair(resource, problem("may be out of date"))
             }
             CopyState::OutOfDate => {
                 let lacks =
@@ -149,7 +73,9 @@ impl Subject<'_> {
                 let alarm = problem(&text);
                 alarm.advising("", override_command(name, node))
             }
-            CopyState::Incomplete if is_other_current => self.with_repair(problem("is incomplete")),
+            CopyState::Incomplete if is_other_current => {
+                self.with_repair(resource, problem("is incomplete"))
+            }
             CopyState::Incomplete => problem(&format!(
                 "is incomplete, and is of no use until it has been resynchronized from {partner}"
             )),
@@ -177,8 +103,8 @@ impl Subject<'_> {
         self.holder.is_some() && self.copy.link == CopyLink::Connected
     }
 
-    fn disk_alarm(&self) -> Problem {
-        let Self { resource, node, partner, .. } = self;
+    fn disk_alarm(&self, resource: &str) -> Problem {
+        let Self { node, partner, .. } = self;
         let name = &self.service.name;
         let is_holder = self.holder == Some(self.copy.node);
         let repair = "repair or replace the disk as cman-drbd(7) describes";
@@ -218,8 +144,8 @@ impl Subject<'_> {
     }
 
     /// Appends advice on how to reconnect this copy to the other one.
-    fn with_repair(&self, mut problem: Problem) -> Problem {
-        let Self { resource, node, partner, .. } = self;
+    fn with_repair(&self, resource: &str, mut problem: Problem) -> Problem {
+        let Self { node, partner, .. } = self;
         let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;
         let advice = if self.is_discarded() && self.other.state == CopyState::Current {
             format!(

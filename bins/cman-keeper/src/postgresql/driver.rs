@@ -1,0 +1,367 @@
+//! Carries out the tasks for one instance of PostgreSQL, and reads its state after each.
+//!
+//! The driver also keeps cman's files for the instance up to date, which it calls an *examination*.
+//! And after a promotion or the beginning of a pairing, it runs the checkpoints in the background,
+//! because they may take minutes.
+
+use super::{
+    Result,
+    instance::{Instance, Places, TOOL_TIMEOUT},
+    reading::ServerState,
+    record::{self, Stored},
+    renewal::{self, Renewal},
+    server::{self, Postmaster},
+    session::Session,
+    setup,
+};
+use cman_io::{clock, waker::Waker};
+use cman_service::postgresql::{
+    PostgresqlInput, Reading, Record, RecordState, Replication, Role, Task,
+    settings::{self, ROLE},
+};
+use cman_types::Instant;
+use std::{
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+const EXAMINATION_INTERVAL: Duration = Duration::from_secs(30);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+const STANDBY_NAMES: &str = "synchronous_standby_names";
+
+#[derive(Debug, Default)]
+enum Checkpoints {
+    /// This keeper has not promoted the server.
+    #[default]
+    NotNeeded,
+    Due,
+    /// The result is false if the server had not read its new settings yet.
+    Running(JoinHandle<Result<bool>>),
+    Done,
+}
+
+#[derive(Debug)]
+pub(super) struct Driver {
+    name: String,
+    cancel: Waker,
+    instance: Option<Instance>,
+    /// The places that the last successful examination has found.
+    places: Option<Places>,
+    /// The settings with which the instance was last examined, and when that is due again.
+    examined: Option<(Replication, Instant)>,
+    warnings: Vec<String>,
+    /// Whether the record is known to be on the disk as it is seen.
+    is_record_synced: bool,
+    session: Option<Session>,
+    checkpoints: Checkpoints,
+    checkpoint_problem: Option<String>,
+}
+
+impl Driver {
+    pub(super) fn new(name: &str, cancel: Waker) -> Self {
+        Self {
+            name: name.to_owned(),
+            cancel,
+            instance: None,
+            places: None,
+            examined: None,
+            warnings: Vec::new(),
+            is_record_synced: false,
+            session: None,
+            checkpoints: Checkpoints::NotNeeded,
+            checkpoint_problem: None,
+        }
+    }
+
+    /// Returns the input that reports the end of the task. `send` gets those about its progress.
+    pub(super) fn perform(
+        &mut self,
+        task: Task,
+        replication: &Replication,
+        send: &dyn Fn(PostgresqlInput),
+    ) -> PostgresqlInput {
+        let mut work = || {
+            let instance = self.instance.take().map_or_else(|| Instance::named(&self.name), Ok)?;
+            self.instance = Some(instance.clone());
+            let _lock = instance.lock()?;
+
+            let places = self.examine_if_due(&instance, task, replication)?;
+            let outcome = self.run(&instance, &places, task, replication, send);
+            // A store that has failed may be visible without being on the disk.
+            self.is_record_synced &= outcome.is_ok();
+            Ok((outcome, self.read(&instance, &places, replication)))
+        };
+        let (outcome, reading) = work().unwrap_or_else(|problem: String| {
+            let outcome = if task == Task::Read { Ok(()) } else { Err(problem.clone()) };
+            (outcome, Err(problem))
+        });
+        PostgresqlInput::Done { outcome, reading }
+    }
+
+    /// A mistake in the configuration fails the tasks that need it. A running server is still read,
+    /// and can still go alone or be stopped.
+    fn examine_if_due(
+        &mut self,
+        instance: &Instance,
+        task: Task,
+        replication: &Replication,
+    ) -> Result<Places> {
+        let needs_files = matches!(task, Task::Adopt | Task::Start | Task::Rewind | Task::Copy);
+        let is_recent = self.examined.as_ref().is_some_and(|(examined_with, due_at)| {
+            examined_with == replication && (clock::now() < *due_at || task != Task::Read)
+        });
+        if needs_files || !is_recent || self.places.is_none() {
+            self.examined = Some((replication.clone(), clock::now() + EXAMINATION_INTERVAL));
+            self.warnings = match self.examine(instance, replication) {
+                Ok(warnings) => warnings,
+                Err(problem) if needs_files || self.places.is_none() => return Err(problem),
+                Err(problem) => vec![problem],
+            };
+        }
+        self.places.clone().ok_or_else(|| "it has not been examined".to_owned())
+    }
+
+    fn examine(&mut self, instance: &Instance, replication: &Replication) -> Result<Vec<String>> {
+        let places = self.places.insert(instance.places()?);
+        let record = record::of_database(instance, places.system_id()?)?;
+        let is_usable = |record: Record| {
+            record.generation == replication.generation && record.state != RecordState::Copying
+        };
+        if !record.is_some_and(is_usable) {
+            return Ok(Vec::new());
+        }
+
+        // The files that are there suffice for a start, which a full disk or a name that cannot be
+        // resolved must not prevent.
+        let mut warnings = Vec::from_iter(setup::install(instance, places, replication).err());
+        warnings
+            .extend(setup::set_floors(instance, places).unwrap_or_else(|problem| vec![problem]));
+        Ok(warnings)
+    }
+
+    fn run(
+        &mut self,
+        instance: &Instance,
+        places: &Places,
+        task: Task,
+        replication: &Replication,
+        send: &dyn Fn(PostgresqlInput),
+    ) -> Result<()> {
+        let renewal = Renewal { instance, places, replication, cancel: &self.cancel };
+        let set_state = |state| {
+            record::set_state(instance, state)?;
+            if let Some(server) = Postmaster::find(instance, places) {
+                server.reload();
+            }
+            Ok(())
+        };
+
+        match task {
+            Task::Read => Ok(()),
+            Task::Adopt => adopt(instance, places, replication),
+            Task::Start => server::start(instance),
+            Task::Stop { is_orderly } => {
+                self.checkpoints = Checkpoints::NotNeeded;
+                // The drop-in of the unit creates this file too, so a failure is no reason to keep
+                // the server running.
+                let _is_created_later = server::require_standby(instance, &places.data);
+                server::stop(instance, places, is_orderly)
+            }
+            Task::GoAlone => set_state(RecordState::Alone),
+            Task::Promote => {
+                self.checkpoints = Checkpoints::Due;
+                let server = Postmaster::find(instance, places).ok_or("PostgreSQL has stopped")?;
+                self.with_session(instance, &server, server::promote).map(drop)
+            }
+            Task::BeginPairing => {
+                self.checkpoints = Checkpoints::Due;
+                set_state(RecordState::Pairing)
+            }
+            Task::FinishPairing => record::set_state(instance, RecordState::Paired),
+            Task::Rewind => renewal.rewind(),
+            Task::Copy => renewal.copy(&|percent| send(PostgresqlInput::Progress(percent))),
+            Task::DeleteReplaced => {
+                // That may take minutes, in which this node must be able to take over.
+                let replaced = renewal::replaced_directory(places, replication.generation);
+                let instance = instance.clone();
+                let delete =
+                    move || renewal::delete(&instance, &replaced).map_err(|why| crate::log(&why));
+                thread::Builder::new().spawn(delete).map(drop).map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    /// Uses the session that is open. If that fails at once, it has only been closed, and a new one
+    /// is tried.
+    fn with_session<T>(
+        &mut self,
+        instance: &Instance,
+        server: &Postmaster,
+        work: impl Fn(&mut Session) -> Result<T>,
+    ) -> Result<T> {
+        if let Some(session) = &mut self.session {
+            let began = clock::now();
+            let result = work(session);
+            if result.is_ok() {
+                return result;
+            }
+            self.session = None;
+            if clock::now() >= began + Duration::from_secs(1) {
+                return result;
+            }
+        }
+        let mut session = Session::open(instance, server)?;
+        let result = work(&mut session)?;
+        self.session = Some(session);
+        Ok(result)
+    }
+
+    fn read(
+        &mut self,
+        instance: &Instance,
+        places: &Places,
+        replication: &Replication,
+    ) -> Result<Reading> {
+        if !self.is_record_synced {
+            record::sync(instance)?;
+            self.is_record_synced = true;
+        }
+        let record = record::of_database(instance, places.system_id()?)?;
+        let state = record.filter(|record| record.generation == replication.generation);
+
+        let mut reading = match Postmaster::find(instance, places) {
+            None => {
+                self.session = None;
+                Reading::default()
+            }
+            Some(server) if !server.is_ready => Reading {
+                role: Role::Starting,
+                replayed: server.replayed_segment(),
+                ..Reading::default()
+            },
+            Some(server) => {
+                let state = state.map(|record| record.state);
+                self.read_server(instance, places, &server, state, replication).unwrap_or_else(
+                    |problem| Reading {
+                        role: Role::Silent,
+                        problem: Some(problem),
+                        ..Reading::default()
+                    },
+                )
+            }
+        };
+        reading.record = record;
+        reading.warnings.extend(self.warnings.iter().chain(&self.checkpoint_problem).cloned());
+        Ok(reading)
+    }
+
+    fn read_server(
+        &mut self,
+        instance: &Instance,
+        places: &Places,
+        server: &Postmaster,
+        state: Option<RecordState>,
+        replication: &Replication,
+    ) -> Result<Reading> {
+        // This has to be known before the position is read (PG-04).
+        self.collect_checkpoints();
+        let has_checkpointed = matches!(self.checkpoints, Checkpoints::Done);
+
+        let own = setup::own_settings(instance, places, replication);
+        let read = |session: &mut Session| ServerState::read(session, replication.generation, &own);
+        let found = self.with_session(instance, server, read)?;
+        let Some(state) = state else {
+            return Ok(Reading { warnings: Vec::new(), ..found.reading() });
+        };
+
+        // A keeper may have ended between storing the record and the reload.
+        if found.in_force.get(STANDBY_NAMES) != found.in_files.get(STANDBY_NAMES) {
+            server.reload();
+        }
+        if !found.is_standby && matches!(self.checkpoints, Checkpoints::Due) {
+            let names = settings::expected(&own, state).remove(STANDBY_NAMES).unwrap_or_default();
+            let session = Session::open(instance, server)?;
+            let password = replication.password.clone();
+            let thread = thread::Builder::new().spawn(move || settle(session, &names, &password));
+            self.checkpoints = thread.map_or(Checkpoints::Due, Checkpoints::Running);
+        }
+
+        let needs_restart = found.is_paused && self.has_lower_limit(instance, places, server)?;
+        Ok(Reading {
+            has_checkpointed,
+            needs_restart,
+            problem: found.problem(&own, state),
+            ..found.reading()
+        })
+    }
+
+    fn collect_checkpoints(&mut self) {
+        self.checkpoints = match std::mem::take(&mut self.checkpoints) {
+            Checkpoints::Running(thread) if thread.is_finished() => {
+                let result = thread.join().unwrap_or(Ok(false));
+                self.checkpoint_problem = result.as_ref().err().cloned();
+                if result == Ok(true) { Checkpoints::Done } else { Checkpoints::Due }
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    /// Whether the server runs with a lower limit than the WAL needs.
+    fn has_lower_limit(
+        &mut self,
+        instance: &Instance,
+        places: &Places,
+        server: &Postmaster,
+    ) -> Result<bool> {
+        let is_lower = |(name, needed)| format!("current_setting('{name}')::int < {needed}");
+        let conditions: Vec<_> =
+            setup::limits_of_wal(instance, places)?.into_iter().map(is_lower).collect();
+        let sql = format!("SELECT {};", conditions.join(" OR "));
+        Ok(self.with_session(instance, server, |session| session.query(&sql, TOOL_TIMEOUT))? == "t")
+    }
+}
+
+/// Makes this copy the one that has every commit of the present generation (PG-08).
+fn adopt(instance: &Instance, places: &Places, replication: &Replication) -> Result<()> {
+    let system_id = places.system_id()?.ok_or("it has no database")?;
+    let old = record::of_database(instance, Some(system_id))?;
+    if old.is_some_and(|old| old.state == RecordState::Copying) {
+        return Err("its copy is incomplete".to_owned());
+    }
+
+    // The record comes first, because it keeps the commits of a running server from waiting.
+    let was_ordinary = !instance.drop_in().exists();
+    let record = Record { generation: replication.generation, state: RecordState::Alone };
+    record::store(instance, Stored { record, system_id })?;
+    let result = setup::install(instance, places, replication);
+    if result.is_err() && was_ordinary {
+        let removal = setup::uninstall(instance, places);
+        // Without its record, the server is left running as it is.
+        removal.or_else(|_| record::remove(instance))?;
+    }
+    result
+}
+
+/// Prepares a primary for its standby. Returns false unless it has `names` as its synchronous
+/// standbys, which a session that has just begun shows only after the server has told all its
+/// processes.
+fn settle(mut session: Session, names: &str, password: &str) -> Result<bool> {
+    if session.query(&format!("SHOW {STANDBY_NAMES};"), TOOL_TIMEOUT)? != names {
+        return Ok(false);
+    }
+
+    // The checkpointer tells the other processes that commits have to wait. The first checkpoint
+    // may have begun before it had read the settings, but the second has not.
+    let sql = format!(
+        "SET synchronous_commit = local;
+         SET password_encryption = 'scram-sha-256';
+         SELECT 'CREATE ROLE {ROLE}' WHERE to_regrole('{ROLE}') IS NULL \\gexec
+         ALTER ROLE {ROLE} LOGIN REPLICATION PASSWORD '{password}';
+         GRANT CONNECT ON DATABASE postgres TO {ROLE};
+         GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {ROLE};
+         CHECKPOINT;
+         CHECKPOINT;"
+    );
+    session.query(&sql, CHECKPOINT_TIMEOUT).map(|_| true)
+}

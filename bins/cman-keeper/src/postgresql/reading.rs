@@ -1,0 +1,95 @@
+//! Reads the state of a running server, and judges its settings (PG-01, PG-03).
+
+use super::{Result, session::Session};
+use cman_service::postgresql::{
+    Follower, Reading, RecordState, Role,
+    settings::{self, REQUIRED, ROLE, Values},
+};
+use serde::Deserialize;
+use std::time::Duration;
+
+const QUERY: &str = include_str!("reading.sql");
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The result of [`QUERY`].
+#[derive(Debug, Deserialize)]
+pub(super) struct ServerState {
+    pub(super) is_standby: bool,
+    position: Option<u64>,
+    replayed: Option<u64>,
+    pub(super) is_paused: bool,
+    is_streaming: bool,
+    /// How far the partner has flushed, and how far it has replayed.
+    follower: Option<(u64, u64)>,
+    /// Another role that has connected under the name of the standby.
+    impostor: Option<String>,
+    pub(super) in_force: Values,
+    /// The values that a reload would bring into force.
+    pub(super) in_files: Values,
+    /// A role or a database whose commits do not wait for the standby.
+    lax_owner: Option<String>,
+    has_tablespace: bool,
+}
+
+impl ServerState {
+    /// `own` are the settings that cman makes.
+    pub(super) fn read(session: &mut Session, generation: u64, own: &Values) -> Result<Self> {
+        let mut names: Vec<&str> = own.keys().map(String::as_str).collect();
+        names.extend(REQUIRED.map(|(name, _)| name));
+        let names = names.join(",");
+        let standby = settings::standby_name(generation);
+
+        let sql =
+            format!("\\set standby {standby}\n\\set role {ROLE}\n\\set names {{{names}}}\n{QUERY}");
+        let answer = session.query(&sql, QUERY_TIMEOUT)?;
+        serde_json::from_str(&answer)
+            .map_err(|error| format!("PostgreSQL's answer is odd: {error}"))
+    }
+
+    /// Why a commit could be acknowledged without the partner, or this copy could not take over.
+    pub(super) fn problem(&self, own: &Values, state: RecordState) -> Option<String> {
+        if let Some(role) = &self.impostor {
+            return Some(format!("the role {role} replicates under the name of cman's standby"));
+        }
+        if self.is_paused {
+            return Some("its replay is paused; run `SELECT pg_wal_replay_resume()`".to_owned());
+        }
+
+        // In the other states, the server may be a moment behind the files, and nothing relies on
+        // what it has in force.
+        let expected = settings::expected(own, state);
+        let in_force = if state == RecordState::Paired { &self.in_force } else { &self.in_files };
+        [&self.in_files, in_force]
+            .into_iter()
+            .find_map(|values| settings::overridden_setting(values, &expected))
+            .or_else(|| settings::unsafe_setting(&self.in_files))
+            .or_else(|| settings::unsafe_setting(&self.in_force))
+    }
+
+    /// Both servers would give the same warnings, so only the primary does.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(owner) = &self.lax_owner {
+            warnings.push(format!(
+                "{owner} has a lower `synchronous_commit`, so a failover can lose its last commits"
+            ));
+        }
+        if self.has_tablespace {
+            warnings.push("it has a tablespace, so its standby cannot be copied anew".to_owned());
+        }
+        if self.is_standby { Vec::new() } else { warnings }
+    }
+
+    /// The parts of a reading that come from the server alone.
+    pub(super) fn reading(&self) -> Reading {
+        Reading {
+            role: if self.is_standby { Role::Standby } else { Role::Primary },
+            position: self.position,
+            replayed: self.replayed,
+            is_streaming: self.is_streaming,
+            follower: self.follower.map(|(flushed, replayed)| Follower { flushed, replayed }),
+            warnings: self.warnings(),
+            ..Reading::default()
+        }
+    }
+}

@@ -1,0 +1,35 @@
+-- The state of a server, as one line of JSON. See reading.rs.
+-- A standby's flushed position counts only as far as this server has sent it. Beyond that, it may be
+-- WAL of a timeline that this server has left.
+SELECT json_build_object(
+    'is_standby', pg_is_in_recovery(),
+    'position', (CASE
+        WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn()
+        WHEN pg_last_wal_receive_lsn() IS NOT NULL
+            THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
+        END - '0/0'),
+    'replayed', pg_last_wal_replay_lsn() - '0/0',
+    'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
+    'is_streaming', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+    'follower', (
+        SELECT ARRAY[least(flush_lsn, sent_lsn) - '0/0', least(replay_lsn, sent_lsn) - '0/0']
+        FROM pg_stat_replication
+        WHERE application_name = :'standby' AND usename = :'role' AND state = 'streaming'
+            AND flush_lsn IS NOT NULL AND replay_lsn IS NOT NULL AND sent_lsn IS NOT NULL
+        ORDER BY backend_start DESC LIMIT 1),
+    'impostor', (
+        SELECT min(usename::text) FROM pg_stat_replication
+        WHERE lower(application_name) = :'standby' AND usename <> :'role'),
+    'in_force', (
+        SELECT json_object_agg(name, current_setting(name)) FROM unnest(:'names'::text[]) name),
+    'in_files', (
+        SELECT coalesce(json_object_agg(lower(name), setting ORDER BY seqno), '{}')
+        FROM pg_file_settings WHERE lower(name) = ANY (:'names'::text[])),
+    'lax_owner', (
+        SELECT min(coalesce('the role ' || rolname, 'the database ' || datname, 'every role'))
+        FROM pg_db_role_setting
+            LEFT JOIN pg_roles ON pg_roles.oid = setrole
+            LEFT JOIN pg_database ON pg_database.oid = setdatabase,
+            unnest(setconfig) setting
+        WHERE setting ~* '^synchronous_commit=(off|false|no|0|local|remote_write)$'),
+    'has_tablespace', EXISTS (SELECT FROM pg_tablespace WHERE spcname !~ '^pg_'));

@@ -1,0 +1,73 @@
+//! Makes every later quorum remember that the copy lock of an absent node was *seized* (LK-22).
+//!
+//! A service with replicated data has a copy on each of two nodes. A node proves that its copy has
+//! missed no write by holding its *copy lock* without interruption. Its partner seizes that lock
+//! before it writes alone. Normally an absent owner has lost the lock by then, because its lease
+//! has ended. But the clock of a paused machine stands still, so it can resume with its lease, get
+//! quorum with a third node, and never notice the gap.
+//!
+//! So the members store the seizure on their disks before it is granted. Any quorum that the owner
+//! later joins has a member that knows, and the owner then gives up all its earlier locks.
+
+use super::{MemoryOperation, Votes};
+use crate::{ReplicatedState, message::Message};
+use cman_types::{Epoch, NodeId, limits::NODES_MAX};
+use cman_wire::{field::Item, record};
+use std::collections::BTreeMap;
+
+/// The last view in which a copy lock was seized while its owner was absent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct Seizure {
+    pub(super) epoch: Epoch,
+}
+
+record!(Seizure { epoch: Epoch });
+
+impl Item<'_> for Seizure {
+    const LIST: &'static str = "seizures";
+    const COUNT_MAX: usize = NODES_MAX;
+}
+
+/// The seizures by the owner of the lock.
+pub(super) type Seizures = BTreeMap<NodeId, Seizure>;
+
+impl ReplicatedState {
+    /// Announces the seizures that this node is waiting for, and allows those that are stored.
+    pub(super) fn follow_seizures(&mut self, epoch: Epoch, votes: &impl Votes) {
+        let seizures = &self.fencing.state.seizures;
+        let is_recorded = |owner: &NodeId| seizures.get(owner) == Some(&Seizure { epoch });
+
+        // A member gives its lock up by itself, so nothing has to be stored about it.
+        let mut seizable = self.member_nodes();
+        if self.is_stored_here_and_by_enough(votes) {
+            for owner in seizures.keys().copied().filter(is_recorded) {
+                seizable.insert(owner);
+            }
+        }
+
+        for owner in self.locks.awaited_seizures().without(&seizable).iter() {
+            // Only a node with quorum may announce one. Otherwise a minority could make the
+            // rightful holders give up their locks when it returns.
+            if !is_recorded(&owner)
+                && self.locks.tenure().is_some()
+                && self.persistence.announced_seizures.insert(owner)
+            {
+                self.out.multicast(&Message::Memory(MemoryOperation::Seizure { epoch, owner }));
+            }
+        }
+        self.locks.set_seizable(seizable);
+    }
+
+    /// The view before which this node's locks are void, as far as the last sync has shown.
+    ///
+    /// A member that has lost its memory may have been the only one that knew of a seizure. So if
+    /// this node has a copy, and another node may have gone on without it, it assumes the worst.
+    pub(crate) fn last_missed_seizure(&self, present: Epoch) -> Option<Epoch> {
+        let state = &self.fencing.state;
+        let me = self.fencing.me;
+        let may_be_forgotten = state.stored.incomplete_members.iter().any(|node| node != me)
+            && self.locks.takeovers.has_lost_node_since_contact()
+            && self.locks.has_copy();
+        if may_be_forgotten { Some(present) } else { Some(state.seizures.get(&me)?.epoch) }
+    }
+}
