@@ -10,7 +10,7 @@ use cman_config::{Mount, Parsed, ServiceConfig, Step};
 use cman_edit::NewService;
 use cman_ipc::copies::{CopyState, DataCopy};
 use cman_node::Session;
-use cman_service::drbd::copies;
+use cman_service::copies;
 use cman_verdict::failover::recovery::Purpose;
 use core::time::Duration;
 
@@ -103,7 +103,7 @@ impl Deployment<'_> {
     /// The state of the copy of `host`, as the status on the host `on` shows it.
     pub(super) fn shown_copy(&self, on: usize, host: usize) -> DataCopy {
         let node = self.world.hosts[host].node;
-        let all = self.drbd_service(on).map(|service| copies(&service, &self.requests(on, "")));
+        let all = self.drbd_service(on).map(|service| copies::of(&service, &self.requests(on, "")));
         all.into_iter().flatten().find(|copy| copy.node == node).unwrap_or(DataCopy::unknown(node))
     }
 
@@ -213,7 +213,7 @@ impl Deployment<'_> {
         };
 
         let hosts = self.copy_hosts();
-        let copies = copies(service, &self.requests(hosts[0], ""));
+        let copies = copies::of(service, &self.requests(hosts[0], ""));
         hosts.iter().all(|host| self.living_hosts().contains(host))
             && hosts.iter().any(|host| self.has_intact_copy(*host))
             && (service.discarded_copy.is_some()

@@ -25,6 +25,7 @@ use core::time::Duration;
 
 use super::{
     Surroundings,
+    copy_requests::CopyRequests,
     defects::DiskPath,
     drbd::KeeperCopy,
     process::Process,
@@ -77,8 +78,10 @@ struct Slot {
     details: Details,
     /// The id of the request that carries `details`.
     details_request: Option<u64>,
+    /// Present if the service has replicated data.
+    copy_requests: Option<CopyRequests>,
     /// Present if the service uses DRBD.
-    copy: Option<KeeperCopy>,
+    drbd: Option<KeeperCopy>,
 }
 
 #[derive(Debug)]
@@ -249,7 +252,7 @@ impl Keeper {
                 // The service was removed or changed, so its failed start no longer counts.
                 around.system.failed_starts[ended.index] = false;
             } else if let Some(mirror) = &mut around.mirror
-                && ended.copy.is_some()
+                && ended.drbd.is_some()
             {
                 // A keeper that exits takes its secondary DRBD resources down.
                 mirror.take_down(self.process.host);
@@ -327,8 +330,8 @@ impl Keeper {
                 slot.grant = None;
                 slot.details = Details::new(&slot.service.work().name);
                 slot.details_request = None;
-                if let Some(copy) = &mut slot.copy {
-                    copy.disconnect();
+                if let Some(requests) = &mut slot.copy_requests {
+                    requests.disconnect();
                 }
             }
             self.tell_all(now, &Input::Disconnected);
@@ -395,8 +398,10 @@ impl Keeper {
             service.handle(around.now, Input::FailedStartWasStored);
         }
 
+        let has_copies = service.work().drbd().or(service.work().postgresql()).is_some();
         self.slots.push(Slot {
-            copy: service.work().drbd().map(|_| KeeperCopy::default()),
+            copy_requests: has_copies.then(CopyRequests::default),
+            drbd: service.work().drbd().map(|_| KeeperCopy::default()),
             details: Details::new(&service.work().name),
             details_request: None,
             service,
@@ -423,10 +428,10 @@ impl Keeper {
         };
         for LockEvent { id, outcome } in self.reconciler.due_events(&mut self.events, describe) {
             for slot in &mut self.slots {
-                if let Some(input) =
-                    slot.copy.as_ref().and_then(|copy| copy.input_for(id, &outcome))
+                if let Some(requests) = &slot.copy_requests
+                    && let Some(input) = requests.input_for(id, &outcome)
                 {
-                    slot.service.handle(now, Input::Drbd(input));
+                    slot.service.handle(now, Input::Copy(input));
                 }
             }
             let Some(slot) = self.slots.iter_mut().find(|slot| slot.request == Some(id)) else {
@@ -460,8 +465,11 @@ impl Slot {
     fn step(&mut self, process: &mut Process, last_id: &mut u64, around: &mut Surroundings<'_>) {
         let host = process.host;
         self.poll(process, around);
-        if let Some(copy) = &mut self.copy {
-            copy.poll(&mut self.service, process, around);
+        if let Some(requests) = &mut self.copy_requests {
+            requests.poll(&mut self.service, host, around);
+        }
+        if let Some(drbd) = &mut self.drbd {
+            drbd.poll(&mut self.service, host, around);
         }
 
         // A disk that works answers a probe long before the next tick, so the service is advanced
@@ -470,12 +478,14 @@ impl Slot {
             for action in self.service.advance(around.now) {
                 let world = &mut *around.world;
                 world.digest.keeper_action(world.now, host, &action);
-                match (self.perform(action, host, around), &mut self.copy) {
-                    (Some(Action::Drbd(action)), Some(copy)) => {
-                        copy.perform(action, process, last_id, around);
+                match self.perform(action, host, around) {
+                    Some(Action::Drbd(action)) => {
+                        if let Some(drbd) = &mut self.drbd {
+                            drbd.perform(action, host, around);
+                        }
                     }
-                    (Some(action), _) => self.tell_daemon(action, process, last_id),
-                    (None, _) => {}
+                    Some(action) => self.tell_daemon(action, process, last_id),
+                    None => {}
                 }
             }
             if !self.finish_probes(around) {
@@ -633,7 +643,7 @@ impl Slot {
                 chain.is_permitted = true;
                 self.seen = None;
                 if let Some(mirror) = mirror
-                    && self.copy.is_some()
+                    && self.drbd.is_some()
                 {
                     mirror.allow_force(host, self.service.may_promote_outdated_copy());
                 }
@@ -712,6 +722,11 @@ impl Slot {
             (Action::Describe(state), Some(id)) => {
                 let payload = ServiceReport::Holder(state).to_payload();
                 process.send(LockRequest::Amend { id, payload });
+            }
+            (Action::Copy(action), _) => {
+                if let Some(requests) = &mut self.copy_requests {
+                    requests.perform(action, process, last_id);
+                }
             }
             (Action::Warn(warnings), _) => self.details.set_warnings(warnings),
             (Action::ShowInterruption(interruption), _) => self.details.interruption = interruption,

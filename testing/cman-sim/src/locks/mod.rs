@@ -14,11 +14,13 @@
 //! | `drbd` | a disk that DRBD mirrors between two machines |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
+//! | `copy_requests` | its requests for a service with a copy of its data on two machines |
 //! | `job` | a program that runs processes under a lock |
 //! | `replacement` | a daemon that learns that it was counted as fenced while it kept running |
 //! | `checks` | the checks that no work runs twice (INV-LOCK) |
 
 mod checks;
+mod copy_requests;
 mod data;
 pub(crate) mod defects;
 pub(crate) mod drbd;
