@@ -111,9 +111,9 @@ fn is_prose(line: &str, rest: &str) -> bool {
 }
 
 /// The prefixes of rule numbers. Each belongs to one subject, such as `R-` to the core protocol.
-const PREFIXES: [&str; 17] = [
+const PREFIXES: [&str; 18] = [
     "R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "AL-", "OU-", "W-",
-    "DW-", "DR-", "P",
+    "DW-", "DR-", "PG-", "P",
 ];
 
 /// The invariants of ARCHITECTURE.md have names instead of numbers.
