@@ -479,6 +479,11 @@ impl Slot {
                 let world = &mut *around.world;
                 world.digest.keeper_action(world.now, host, &action);
                 match self.perform(action, host, around) {
+                    Some(Action::Copy(action)) => {
+                        if let Some(requests) = &mut self.copy_requests {
+                            requests.perform(action, process, last_id);
+                        }
+                    }
                     Some(Action::Drbd(action)) => {
                         if let Some(drbd) = &mut self.drbd {
                             drbd.perform(action, host, around);
@@ -722,11 +727,6 @@ impl Slot {
             (Action::Describe(state), Some(id)) => {
                 let payload = ServiceReport::Holder(state).to_payload();
                 process.send(LockRequest::Amend { id, payload });
-            }
-            (Action::Copy(action), _) => {
-                if let Some(requests) = &mut self.copy_requests {
-                    requests.perform(action, process, last_id);
-                }
             }
             (Action::Warn(warnings), _) => self.details.set_warnings(warnings),
             (Action::ShowInterruption(interruption), _) => self.details.interruption = interruption,
