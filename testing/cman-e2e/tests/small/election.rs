@@ -1,6 +1,6 @@
-//! Tests the example of `docs/manual/first-program.md`, a leader election written in Rust, C and
-//! Python. The three programs join one process group, in which the member with the lowest node id
-//! leads as long as it has quorum.
+//! Tests the examples of `docs/manual/first-program.md`. The program `leader` leads while it holds
+//! a lock. The program `election` is written in Rust, C and Python. Its copies join one process
+//! group, in which the member with the lowest node id leads as long as it has quorum.
 
 use crate::corosync::formed;
 use anyhow::{Context, Result, ensure};
@@ -17,8 +17,8 @@ use std::{
 };
 
 const PAGE: &str = include_str!("../../../../docs/manual/first-program.md");
-const RUST: &str = include_str!("../../../../crates/cman-client/examples/election.rs");
-const C: &str = include_str!("../../../../capi/libcorosync/examples/election.c");
+const LEADER_IN_RUST: &str = include_str!("../../../../crates/cman-client/examples/leader.rs");
+const LEADER_IN_PYTHON: &str = include_str!("../../../../capi/libcman/examples/leader.py");
 const PYTHON: &str = include_str!("../../../../capi/libcorosync/examples/election.py");
 
 /// How long the programs may take to react, on a busy machine.
@@ -86,6 +86,14 @@ fn wait_for_roles(cluster: &Cluster, roles: &[(&Candidate, &str)]) -> Result<()>
     Ok(())
 }
 
+/// Waits until a copy of `leader` holds its lock, and returns its fencing token.
+fn wait_for_token(cluster: &Cluster, candidate: &Candidate) -> Result<u64> {
+    cluster.wait_until("a line from the program", BOUND, |_| Ok(!candidate.lines()?.is_empty()))?;
+    let lines = candidate.lines()?;
+    let token = lines.first().and_then(|line| line.strip_prefix("leading with token "));
+    Ok(token.with_context(|| format!("{} does not lead: {lines:?}", candidate.name))?.parse()?)
+}
+
 /// Compares the messages that the programs have received since `newest` began to send.
 fn check_order(cluster: &Cluster, all: &[&Candidate], newest: &Candidate) -> Result<()> {
     let mut expected = Vec::new();
@@ -107,13 +115,35 @@ fn check_order(cluster: &Cluster, all: &[&Candidate], newest: &Candidate) -> Res
 }
 
 #[test]
-fn the_programs_of_the_manual_agree_on_a_leader_and_an_order() -> Result<()> {
+fn the_leader_in_python_waits_for_its_predecessor() -> Result<()> {
     // The page must show exactly the programs that are tested.
-    for (language, source) in [("rust,no_run", RUST), ("c", C), ("python", PYTHON)] {
+    for (language, source) in [("rust,no_run", LEADER_IN_RUST), ("python", LEADER_IN_PYTHON)] {
         let block = format!("```{language}\n{source}```\n");
         ensure!(PAGE.contains(&block), "the {language} block of the page differs from its file");
     }
 
+    let cluster = formed(3)?;
+    let start = |node| {
+        let mut command = system_command("python3");
+        command.args(["-c", LEADER_IN_PYTHON, "report"]);
+        Candidate::start(&cluster, node, command)
+    };
+    let first = start(1)?;
+    let first_token = wait_for_token(&cluster, &first)?;
+
+    // The leader prints two lines a second.
+    let second = start(2)?;
+    let later = first.lines()?.len() + 4;
+    cluster.wait_until("the leader goes on", BOUND, |_| Ok(first.lines()?.len() >= later))?;
+    ensure!(second.lines()?.is_empty(), "the second copy does not wait: {:?}", second.lines()?);
+
+    drop(first);
+    ensure!(wait_for_token(&cluster, &second)? > first_token, "the token has not grown");
+    Ok(())
+}
+
+#[test]
+fn the_programs_of_the_manual_agree_on_a_leader_and_an_order() -> Result<()> {
     let mut cluster = formed(3)?;
     let compiled = Program::compile_corosync(&cluster, "examples/election", Watched::No)?;
     let in_rust = || Command::new(env!("CARGO_BIN_EXE_election"));
