@@ -117,6 +117,7 @@ fn leave_pacemaker(database: &Database) -> Result<()> {
     ensure!(process()? == first_process, "Pacemaker has restarted cman's database");
 
     database.outage(|| follow(machines, "Switch Pacemaker off"))?;
+    follow(machines, "Remove Pacemaker and pcs")?;
     wait_until_healthy(database)?;
 
     // The service survives a power cut, and the machine comes back with cman alone.
