@@ -218,17 +218,17 @@ mod tests {
         let page = |file| page_of(file).map(|(page, section)| format!("{page}({section})"));
         assert_eq!(page("cman_tool.8.md").unwrap(), "cman_tool(8)");
         assert_eq!(page("cluster.conf.5.md").unwrap(), "cluster.conf(5)");
-        assert_eq!(page("operations.md").unwrap(), "cman-operations(7)");
+        assert_eq!(page("postgresql-pair.md").unwrap(), "cman-postgresql-pair(7)");
         assert_eq!(page("cmand.8.txt"), None);
     }
 
     #[test]
     fn links_lead_somewhere_in_the_package() {
         let text = "![a picture](a.png)\n\
-                    [fence_node(8)](fence_node.8.md) [operating\na cluster](operations.md#a)\n\
+                    [fence_node(8)](fence_node.8.md) [adding\na node](nodes.md#a)\n\
                     [safe](SECURITY.md) [why](decisions/0001.md) [web](https://a.b) a[1](x)\n\
                     | [ARCHITECTURE.md](ARCHITECTURE.md) | how |\n| [more](SECURITY.md) | x |\n";
-        let wanted = "fence_node(8) operating\na cluster (cman-operations(7))\n\
+        let wanted = "fence_node(8) adding\na node (cman-nodes(7))\n\
                       [safe](SECURITY.md) why [web](https://a.b) a1\n| [more](SECURITY.md) | x |\n";
         assert_eq!(with_packaged_links(text), wanted);
         assert_eq!(with_packaged_links("| [below](#below) | x |\n"), "| below | x |\n");

@@ -35,23 +35,23 @@ enum Failure {
 
 /// Merges the two guides. Returns the blocks of commands that install packages, and the others.
 pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
-    let mut sections = page::read(PAGE)?;
+    let mut gfs2 = page::read(PAGE)?;
 
-    // Both guides begin with bare machines, so the steps that they share run only once. The tests
-    // on containers run the failover of the guide for PostgreSQL.
-    let mut database = database_setup()?;
-    database.retain(|section| {
-        let is_shared = sections.iter().any(|other| other.script == section.script);
-        !is_shared && !section.title.ends_with("Test a failover")
+    // Both guides set up alerts, which is needed only once. The tests on containers run the
+    // failover of the guide for PostgreSQL.
+    let mut sections = database_setup()?;
+    sections.retain(|section| {
+        let is_shared = gfs2.iter().any(|other| other.script == section.script);
+        !is_shared && !section.title.ends_with("Test a failover") && !is_for_hypervisor(section)
     });
 
-    // The guide for PostgreSQL creates a partition table for the database alone. That runs first,
-    // so that the other guide replaces it by the table for both.
-    let (table, rest): (Vec<_>, Vec<_>) =
-        database.into_iter().partition(|section| section.script.starts_with("sfdisk"));
-    sections.splice(0..0, table);
-    sections.extend(rest);
-    sections.retain(|section| !is_for_hypervisor(section));
+    // The guide for GFS2 begins with the first steps of the other one, but with a partition table
+    // of its own. Its further steps run before the database is installed.
+    let table = sections.iter_mut().find(|section| section.script.starts_with("sfdisk"));
+    *table.context("the guide for PostgreSQL creates no partitions")? = gfs2.remove(0);
+    let database = sections.iter().position(|step| step.title.ends_with("Install PostgreSQL"));
+    let database = database.context("the guide does not install PostgreSQL")?;
+    sections.splice(database..database, gfs2);
 
     guides::adapt_and_split(sections)
 }

@@ -15,7 +15,7 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
     let machines = installed(1)?;
 
     let pages = machines.run(1, NAMED_PAGES)?;
-    ensure!(pages.contains("7/cman-operations"), "the README names no handbook: {pages}");
+    ensure!(pages.contains("7/cman-troubleshooting"), "the README names no handbook: {pages}");
     for page in pages.lines().chain(["7/cman-gfs2", "7/cman-lvmlockd", "8/fence_node"]) {
         let (section, name) = page.split_once('/').context("no section")?;
         machines.run(1, &format!("ls /usr/share/man/man{section}/{name}.{section}.gz"))?;

@@ -68,7 +68,7 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     // Only two sections of the guide are needed: 4 creates the cluster and its witness, and 6 sets
     // up watchdog fencing. The fake watchdog could not pass the guide's test of it.
     let mut reader = Reader::new(machines, PAIR.len());
-    let mut steps = steps("shared-disk")?;
+    let mut steps = steps("postgresql")?;
     steps.retain(|step| step.section.title.starts_with(['4', '6']) && !tests_the_watchdog(step));
     for step in &steps {
         reader.follow(step)?;

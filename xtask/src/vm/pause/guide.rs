@@ -97,19 +97,17 @@ mod tests {
         assert_eq!(installation.len() + steps.len(), setup.matches("```sh").count());
     }
 
-    /// Only the guide for PostgreSQL is followed with a hypervisor, so the others must not differ.
+    /// Only the guide for PostgreSQL is followed with a hypervisor, so the other must not differ.
     #[test]
     fn all_guides_fence_through_the_hypervisor_with_the_same_commands() {
         let mut tested = page::read(DATABASE_PAGE).unwrap();
         tested.retain(guides::is_for_hypervisor);
         assert!(!tested.is_empty());
 
-        for guide in ["shared-disk", "gfs2", "nfs"] {
-            let sections = page::read(&format!("docs/manual/{guide}.md")).unwrap();
-            for block in &tested {
-                let has_block = |section: &Section| section.script.contains(&block.script);
-                assert!(sections.iter().any(has_block), "{guide} lacks:\n{}", block.script);
-            }
+        let sections = page::read("docs/manual/gfs2.md").unwrap();
+        for block in &tested {
+            let has_block = |section: &Section| section.script.contains(&block.script);
+            assert!(sections.iter().any(has_block), "the guide for GFS2 lacks:\n{}", block.script);
         }
     }
 }

@@ -7,7 +7,6 @@
 use super::{Outcome, death};
 use crate::vm::{
     cluster::{Cluster, partner_of},
-    guides::is_for_hypervisor,
     load::{Load, seconds},
 };
 use anyhow::{Result, bail, ensure};
@@ -41,8 +40,7 @@ const PARTS: &str = "test -e /dev/mapper/files-data && echo volume
 const ALL_PARTS: &str = "volume\nmount\nserver\naddress\n";
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    let mut sections = page::read(PAGE)?;
-    sections.retain(|section| !is_for_hypervisor(section));
+    let sections = page::read(PAGE)?;
     let [_installation, setup @ .., mount, test] = &sections[..] else {
         bail!("{PAGE} has too few steps");
     };
