@@ -1,5 +1,6 @@
 //! `cargo xtask model` builds and runs `cman-model`, the model checker. It explores all
-//! interleavings of the messages in one change of the cluster's membership.
+//! interleavings of the messages in one change of the cluster's membership, and the models of the
+//! votes, of the proof of safety, and of a replicated PostgreSQL.
 
 use crate::{repository, runner::in_terminal};
 use anyhow::Result;

@@ -21,6 +21,7 @@
 //! | [`witness`] | a model of the log of a witness |
 //! | [`disk`] | a model of the witness's log on a shared disk |
 //! | [`drbd`] | a model of which copy of a DRBD resource may run a service |
+//! | [`postgresql`] | the same for a replicated PostgreSQL, on machines whose clocks may stop |
 //! | [`safety`] | lease, witness, guard and lock together: the argument of `docs/safety.md` |
 //!
 //! # How the model of a view change keeps its states finite
@@ -43,6 +44,7 @@ pub mod guard;
 pub mod history;
 pub mod model;
 pub mod packet;
+pub mod postgresql;
 pub mod properties;
 pub mod report;
 pub mod safety;

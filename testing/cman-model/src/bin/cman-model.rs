@@ -1,5 +1,6 @@
 //! The program behind `cargo xtask model`. It runs the model checker on view changes, on the
-//! counting of votes, and on the safety argument, and prints a line for each exploration.
+//! counting of votes, on the safety argument and on a replicated PostgreSQL, and prints a line for
+//! each exploration.
 //!
 //! A *start* is the situation from which a view change is explored, such as "member dead". Each
 //! start is explored twice: completely with a small budget of failures, and then up to a limit of
@@ -11,6 +12,7 @@ use clap::Parser;
 use cman_model::{
     fault::Fault,
     model::{Budget, ViewChange},
+    postgresql::{Replication, TieBreaker},
     report::explore,
     safety::Safety,
     start::Start,
@@ -36,7 +38,8 @@ const STATES_MIN: usize = 100_000;
 ///
 /// Each view change is explored twice: completely with few failures, and with more failures as far
 /// as --most says. The model of votes has no time. Each line says whether its exploration has
-/// reached the end. The model of safety, with lease, witness, guard and lock, always does.
+/// reached the end. The model of safety, with lease, witness, guard and lock, always does, and
+/// so does that of PostgreSQL.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many frames may be lost in the second exploration
@@ -54,17 +57,17 @@ struct Arguments {
     /// The same bound for each cluster in the model of votes
     #[arg(long, default_value_t = DEFAULT_VOTES_STATE_LIMIT)]
     most_of_votes: usize,
-    /// Skip the first exploration, and the models of votes and safety, which the tests cover
+    /// Skip the first exploration, and the other models, which the tests cover
     #[arg(long)]
     only_more: bool,
-    /// Only the starts whose name contains this, for example "member", "votes" or "safety"
+    /// Only the starts whose name contains this, for example "votes", "safety" or "postgresql"
     #[arg(default_value = "")]
     start: String,
 }
 
 impl Arguments {
     /// Returns an error message if suspiciously few states were visited. `states` counts those of
-    /// the view changes, and `of_other_models` those of the models of votes and safety. Few states
+    /// the view changes, and `of_other_models` those of all other models. Few states
     /// are fine if the user has named a start or lowered a limit.
     fn shortfall(&self, states: usize, of_other_models: usize) -> Option<String> {
         let is_limit_lowered = self.losses < LARGER_BUDGET.losses
@@ -184,12 +187,26 @@ fn explore_safety(arguments: &Arguments) -> Totals {
     totals
 }
 
+fn explore_postgresql(arguments: &Arguments) -> Totals {
+    let mut totals = Totals::default();
+    for model in [TieBreaker::Witness, TieBreaker::ThirdNode].map(Replication::with) {
+        if model.to_string().contains(&arguments.start) {
+            let report = explore(model, None);
+            println!("{model}: {report}");
+            totals.states += report.states;
+            totals.broken += report.broken.len();
+        }
+    }
+    totals
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let changes = explore_view_changes(&arguments);
     let mut others = Totals::default();
     if !arguments.only_more {
-        for totals in [explore_votes(&arguments), explore_safety(&arguments)] {
+        for explore_model in [explore_votes, explore_safety, explore_postgresql] {
+            let totals = explore_model(&arguments);
             others.states += totals.states;
             others.broken += totals.broken;
         }
