@@ -82,6 +82,7 @@ pub(crate) fn config(
         fencing: &fencing,
         is_unfenced_pair,
         is_two_node: quorum.two_node,
+        has_quorum_device: quorumd.is_some(),
     };
     let services = read_services::read(root, &cluster, findings);
     let guard = guard::read(root, &services, findings);

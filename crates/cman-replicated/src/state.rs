@@ -210,6 +210,13 @@ impl ReplicatedState {
     pub fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>) {
         let view = info.view.id;
         self.abort_sync();
+        // A member that leaves before the end of a sync has not told what it knows (LK-22).
+        if self.sync.has_unsynced_member_missing_from(info.view) {
+            self.assume_missed_seizure(view.epoch);
+        }
+        if self.sync.has_member_that_went_apart(info) {
+            self.locks.takeovers.on_node_lost();
+        }
 
         // `kept` are the members that still have the same state as this node. All other nodes are
         // dropped from the services. If they are in the view, their snapshots bring them back.
@@ -324,9 +331,7 @@ impl ReplicatedState {
         let known_fencing = self.fenced(self.locks.me).cloned();
         self.fencing.on_synced(all);
         self.follow_fencing();
-        if let Some(epoch) = self.last_missed_seizure(self.epoch) {
-            self.locks.void_locks_before(epoch);
-        }
+        self.follow_missed_seizure(self.epoch);
         if has_missed_quorum {
             self.report_return(missed_grants, known_fencing.as_ref());
         }

@@ -58,6 +58,20 @@ impl Sync {
         self.members.iter().any(|member| !view.contains(member))
     }
 
+    /// Whether the next `view` leaves out a member whose snapshots were never adopted here.
+    pub(crate) fn has_unsynced_member_missing_from(&self, view: &View) -> bool {
+        self.members.iter().any(|member| !view.contains(member) && !self.is_synced(member))
+    }
+
+    /// Whether a member of the present view does not enter the next one together with this node.
+    pub(crate) fn has_member_that_went_apart(&self, next: &ViewInfo<'_>) -> bool {
+        let stays = |member: &MemberId| {
+            *member == self.me
+                || (next.transitional.contains(&member.node) && next.view.contains(member))
+        };
+        !self.members.iter().all(stays)
+    }
+
     /// Reduces this node's class to the members that have entered the new view together with it.
     /// Any other member may have delivered different messages meanwhile (G-20).
     ///

@@ -54,8 +54,8 @@ pub(super) fn check_order(steps: &[Placed<Step>], findings: &mut Findings<'_>) {
     }
 }
 
-/// Reports a service with two copies whose failover could lose writes, or could never happen, because of
-/// its list of nodes, the cluster's votes, or the fencing.
+/// Reports a service with two copies whose failover could lose writes, or could never happen,
+/// because of its list of nodes, the cluster's votes, or the fencing.
 pub(super) fn check_nodes(
     element: Node<'_, '_>,
     service: &ServiceConfig,
@@ -84,6 +84,11 @@ pub(super) fn check_nodes(
             "with `two_node` the survivor of a failure cannot prove that its copy is current"
                 .to_owned(),
             "replace `two_node` with a witness or a third vote; see cman-two-nodes(7)",
+        )
+    } else if cluster.has_quorum_device && !is_drbd {
+        (
+            "a quorum device may vote for a paused node that has missed commits".to_owned(),
+            "replace it with a witness or a third node; see cman-postgresql-pair(7)",
         )
     } else if let Some(node) = cluster.nodes.iter().find(is_fenced_at_storage) {
         (

@@ -43,6 +43,7 @@ pub(crate) struct Cluster<'a> {
     pub(crate) is_unfenced_pair: bool,
     /// Whether the cluster uses `two_node`, with which one of two nodes may continue alone.
     pub(crate) is_two_node: bool,
+    pub(crate) has_quorum_device: bool,
 }
 
 /// The services of a file, in its order.

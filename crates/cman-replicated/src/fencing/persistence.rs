@@ -98,7 +98,7 @@ pub(crate) struct Persistence {
     writes_finished: u64,
 
     /// The present position of the stream.
-    position: Position,
+    pub(super) position: Position,
     /// The last position that this node has acknowledged.
     acknowledged: Position,
     /// The members that have acknowledged `position`. [`ReplicatedState::release_waiters`] adds
@@ -115,6 +115,8 @@ pub(crate) struct Persistence {
     is_report_in_flight: bool,
     /// The nodes of whose copy locks this node has announced a seizure in this view.
     pub(super) announced_seizures: NodeSet,
+    /// The last streak that the witness has reported for a synced view.
+    pub(super) last_synced_streak: Option<u64>,
 }
 
 impl Persistence {
@@ -208,6 +210,7 @@ impl ReplicatedState {
                 // The first proposal decides. One from an earlier view was about other members.
                 if epoch == persistence.position.epoch && state.stored.trust.is_none() {
                     state.apply_trust(trust);
+                    self.assume_forgotten_seizures(epoch);
                     self.follow_fencing();
                 }
             }
@@ -230,6 +233,7 @@ impl ReplicatedState {
         if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
         }
+        self.follow_streak(votes);
         // Before its first view, the node has nothing new to store, and nobody to report to.
         let has_view = !self.fencing.state.members.is_empty();
         if self.persistence.pending == Pending::Nothing || !has_view {

@@ -9,7 +9,7 @@
 //! So the members store the seizure on their disks before it is granted. Any quorum that the owner
 //! later joins has a member that knows, and the owner then gives up all its earlier locks.
 
-use super::{MemoryOperation, Votes};
+use super::{MemoryOperation, Votes, state_machine::merge, trust::Trust};
 use crate::{ReplicatedState, message::Message};
 use cman_types::{Epoch, NodeId, limits::NODES_MAX};
 use cman_wire::{field::Item, record};
@@ -58,16 +58,51 @@ impl ReplicatedState {
         self.locks.set_seizable(seizable);
     }
 
-    /// The view before which this node's locks are void, as far as the last sync has shown.
-    ///
-    /// A member that has lost its memory may have been the only one that knew of a seizure. So if
-    /// this node has a copy, and another node may have gone on without it, it assumes the worst.
-    pub(crate) fn last_missed_seizure(&self, present: Epoch) -> Option<Epoch> {
+    /// A member that has lost its memory counts as complete again from now on. If only it knew of a
+    /// seizure, nobody would. So the members assume one for each absent node.
+    pub(super) fn assume_forgotten_seizures(&mut self, epoch: Epoch) {
+        let members = self.member_nodes();
+        let state = &mut self.fencing.state;
+        if state.stored.incomplete_members.is_empty() || state.stored.trust == Some(Trust::All) {
+            return;
+        }
+        let absent = self.locks.working_nodes().filter(|node| !members.contains(*node));
+        merge(&mut state.seizures, absent.map(|node| (node, Seizure { epoch })), Ord::max);
+        // A real seizure in this view must not count on earlier acknowledgements.
+        self.persistence.on_report();
+    }
+
+    /// A new streak shows that the witness has begun to name a node that it had left out (W-20).
+    /// That may be this node, named by a partner that has gone again before the two had a view.
+    pub(super) fn follow_streak(&mut self, votes: &impl Votes) {
+        let streak = votes.witness_streak();
+        if streak.is_none() || self.is_syncing() {
+            return;
+        }
+        let earlier = core::mem::replace(&mut self.persistence.last_synced_streak, streak);
+        if earlier != streak && !votes.is_majority(&self.member_nodes()) {
+            self.assume_missed_seizure(self.persistence.position.epoch);
+        }
+    }
+
+    /// After a sync, voids this node's locks from before the last seizure that it has missed. A
+    /// member that has lost its memory may have been the only one that knew of a seizure.
+    pub(crate) fn follow_missed_seizure(&mut self, present: Epoch) {
         let state = &self.fencing.state;
         let me = self.fencing.me;
-        let may_be_forgotten = state.stored.incomplete_members.iter().any(|node| node != me)
-            && self.locks.takeovers.has_lost_node_since_contact()
-            && self.locks.has_copy();
-        if may_be_forgotten { Some(present) } else { Some(state.seizures.get(&me)?.epoch) }
+        if let Some(seizure) = state.seizures.get(&me) {
+            self.locks.void_locks_before(seizure.epoch);
+        }
+        if state.stored.incomplete_members.iter().any(|node| node != me) {
+            self.assume_missed_seizure(present);
+        }
+    }
+
+    /// Call this if a member may know of a seizure, but cannot tell. If another node may have gone
+    /// on without this one since its last contact, this node assumes the worst.
+    pub(crate) fn assume_missed_seizure(&mut self, present: Epoch) {
+        if self.locks.takeovers.has_lost_node_since_contact() {
+            self.locks.void_locks_before(present);
+        }
     }
 }

@@ -221,7 +221,6 @@ impl Locks {
         self.service_changes += 1;
         if any_lost {
             self.gate.lost_at = now;
-            self.takeovers.on_node_lost();
         }
         self.set_seizable(NodeSet::new());
         self.rivals.retain_nodes(|node| kept.contains(node));
@@ -248,7 +247,7 @@ impl Locks {
         // services, as one of them may be the same unit. Its release would unblock them (LK-15).
         let name = operation.name();
         // A seizure, too, may be waiting for the release of a service's lock (LK-22).
-        if self.is_removed(name) || self.table.of(name).iter().any(|entry| self.is_void(entry)) {
+        if self.is_removed(name) || (name.service().is_some() && self.is_seizing()) {
             self.examine_all();
         }
         // The reserved names are those that cman itself uses, such as the locks of services.

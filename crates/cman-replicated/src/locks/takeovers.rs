@@ -103,7 +103,7 @@ pub(crate) struct Takeovers {
     /// The time of the present input.
     now: Instant,
     contact: Contact,
-    /// Whether a view has left out a node since then.
+    /// Whether a member may have had a view without this node since then.
     has_lost_node: bool,
     /// The end of the lease at the last input in a synced view.
     lease_end: Instant,
@@ -119,7 +119,7 @@ impl Takeovers {
         self.contact
     }
 
-    pub(super) const fn on_node_lost(&mut self) {
+    pub(crate) const fn on_node_lost(&mut self) {
         self.has_lost_node = true;
     }
 

@@ -33,7 +33,7 @@ impl Locks {
     }
 
     /// Whether this node has a copy of any service's data.
-    pub(crate) fn has_copy(&self) -> bool {
+    fn has_copy(&self) -> bool {
         self.own_entries_about_copies().next().is_some()
     }
 
@@ -58,8 +58,17 @@ impl Locks {
         victim.is_some_and(|victim| !self.seizures.seizable.contains(victim))
     }
 
-    /// Voids the locks that this node got before the view with this epoch.
+    /// Whether this node has requested the copy lock of another one.
+    pub(super) fn is_seizing(&self) -> bool {
+        self.own_entries_about_copies().any(|entry| self.victim_of(&entry.terms.name).is_some())
+    }
+
+    /// Voids the locks that this node got before the view with this epoch. A node without a copy
+    /// has nothing that could have been seized.
     pub(crate) fn void_locks_before(&mut self, epoch: Epoch) {
+        if !self.has_copy() {
+            return;
+        }
         let seizures = &mut self.seizures;
         seizures.first_valid_token = seizures.first_valid_token.max(first_token_of(epoch));
         seizures.has_void_holders = true;
@@ -83,11 +92,18 @@ impl Locks {
         }
     }
 
-    /// Whether a seizure has to wait for the end of a fenced unit whose lock is void. Its frozen
-    /// writes would otherwise go on, to a copy that the partner has left behind.
+    /// Whether a seizure has to wait for the release of a service's lock.
     pub(super) fn is_seizure_hindered(&self, name: &LockName) -> bool {
+        let Some((service, victim)) = name.copy().filter(|(_, owner)| *owner != self.me) else {
+            return false;
+        };
+        // A member that was paused during a sync may not know yet that it has been replaced.
+        let is_victims_service = |entry: &Entry| {
+            entry.node == victim && entry.is_holder() && entry.terms.name.service() == Some(service)
+        };
+        // The frozen writes of such a unit would go on, to a copy that the partner has left behind.
         let is_void_unit =
             |entry: &Entry| entry.terms.kind == LockKind::FencedUnit && self.is_void(entry);
-        self.victim_of(name).is_some() && self.table.entries().any(is_void_unit)
+        self.table.entries().any(|entry| is_victims_service(entry) || is_void_unit(entry))
     }
 }
