@@ -37,8 +37,7 @@ pub(crate) fn make_ordinary(name: &str) -> Result<()> {
     if let Err(problem) = promote_for_good(&instance, &places) {
         crate::log(&format!("PostgreSQL {name}: {problem}"));
     }
-    let is_orderly = true;
-    server::stop(&instance, &places, is_orderly)?;
+    server::stop_with_unit(&instance, &places)?;
     setup::uninstall(&instance, &places)?;
 
     let signal = places.data.join(STANDBY_SIGNAL);
@@ -52,7 +51,8 @@ pub(crate) fn make_ordinary(name: &str) -> Result<()> {
 fn promote_for_good(instance: &Instance, places: &Places) -> Result<()> {
     // A copy that is writable outside of a service must not count as current for a later one.
     record::remove(instance)?;
-    if Postmaster::find(instance, places).is_none() {
+    if !Postmaster::find(instance, places).is_some_and(|server| server.is_ready) {
+        server::stop_with_unit(instance, places)?;
         server::require_standby(instance, &places.data)?;
         // Without a record, the drop-in would block the start.
         setup::remove_drop_in(instance)?;
@@ -99,10 +99,5 @@ pub(crate) fn retire(name: &str) -> Result<()> {
     if record::read(&instance)?.is_some_and(|stored| stored.record.state != RecordState::Copying) {
         record::remove(&instance)?;
     }
-    let is_orderly = true;
-    server::stop(&instance, &places, is_orderly)?;
-    // A server that ends without systemd leaves its unit failed.
-    server::systemctl(&["stop", &instance.unit])?;
-    let _is_not_loaded = server::systemctl(&["reset-failed", &instance.unit]);
-    Ok(())
+    server::stop_with_unit(&instance, &places)
 }

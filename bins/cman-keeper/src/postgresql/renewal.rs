@@ -9,7 +9,7 @@ use super::{
     instance::{Instance, Places, TOOL_TIMEOUT},
     owner::{self, cause_in},
     record::{self, Stored},
-    server::{self, STANDBY_SIGNAL},
+    server::{self, Postmaster, STANDBY_SIGNAL},
     setup,
 };
 use crate::{child::Stream, log};
@@ -90,8 +90,7 @@ impl Renewal<'_> {
 
         // This also keeps systemd from starting the server.
         record::set_state(instance, RecordState::Copying)?;
-        let is_orderly = true;
-        server::stop(instance, places, is_orderly)?;
+        server::stop_with_unit(instance, places)?;
         // `pg_rewind` may have to run a crash recovery, which is impossible for a standby.
         let signal = places.data.join(STANDBY_SIGNAL);
         let remove = || regular_file::if_exists(fs::remove_file(&signal));
@@ -185,8 +184,8 @@ impl Renewal<'_> {
         let is_ours =
             present_id.is_some() && record.is_some_and(|old| old.generation == generation);
 
-        let is_orderly = true;
-        server::stop(instance, places, is_orderly)?;
+        let was_running = Postmaster::find(instance, places).is_some();
+        server::stop_with_unit(instance, places)?;
         let copying = Record { generation, state: RecordState::Copying };
         if is_ours {
             record::set_state(instance, RecordState::Copying)?;
@@ -196,7 +195,12 @@ impl Renewal<'_> {
         } else if places.data.exists() {
             // The record is stored afterwards, or it would make this directory look like ours.
             let kept = places.beside(&format!("foreign-{}", clock::wall().as_secs()));
-            self.rename(&places.data, &kept)?;
+            self.rename(&places.data, &kept).inspect_err(|_| {
+                // A database that cman has never had is left as the operator had it.
+                if was_running && record.is_none() {
+                    let _is_shown_by_systemd = server::start(instance);
+                }
+            })?;
             log(&format!(
                 "the former data of PostgreSQL {} is in {}",
                 instance.name,

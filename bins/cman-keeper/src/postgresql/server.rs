@@ -156,6 +156,17 @@ pub(super) fn stop(instance: &Instance, places: &Places, is_orderly: bool) -> Re
     }
 }
 
+/// Also waits until systemd has finished with the server. A start would otherwise join one that is
+/// still under way, and is about to fail.
+pub(super) fn stop_with_unit(instance: &Instance, places: &Places) -> Result<()> {
+    let is_orderly = true;
+    stop(instance, places, is_orderly)?;
+    systemctl(&["stop", &instance.unit])?;
+    // A server that ends without systemd leaves its unit failed.
+    let _is_not_loaded = systemctl(&["reset-failed", &instance.unit]);
+    Ok(())
+}
+
 /// Asks a standby to become a primary. Returns whether it is one after a short wait.
 pub(super) fn promote(session: &mut Session) -> Result<bool> {
     let end = clock::now() + PROMOTION_WAIT;

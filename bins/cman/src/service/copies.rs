@@ -43,8 +43,10 @@ impl Services<'_> {
     ) -> Result<(), Failure> {
         let config = self.configuration()?;
         let service = find(&config, name)?;
-        let read =
-            || Choice::read(&Snapshot::read(&mut self.common.connect_admin()?)?, service, node);
+        let read = || {
+            let snapshot = self.await_catching_up(&mut self.common.connect_admin()?, service)?;
+            Choice::read(&snapshot, service, node)
+        };
         confirm(&read()?.danger(name))?;
         // The other node may have come back while the operator was reading the question.
         let choice = read()?;

@@ -103,27 +103,33 @@ pub struct Database {
     /// The servers, and then the machine of the client.
     pub machines: Machines,
     servers: Vec<usize>,
-    /// The disk of the database.
-    pub disk: SharedDisk,
+    /// The disk of the database. `None` if each server has a copy of its own.
+    pub disk: Option<SharedDisk>,
 }
 
 impl Database {
     /// Boots `count` servers and the client's machine from the file system `base`, and follows the
     /// guide until the data is on the shared disk. No cluster manager runs yet.
     pub fn prepare(base: &Path, count: usize) -> Result<Self> {
-        let servers = (1..=count).collect();
+        let mut database = Self::boot(base, count, &[ADDRESS.to_owned()])?;
+        database.disk = Some(SharedDisk::attach(&database.machines)?);
+        database.set_up(&database.servers)?;
+        database.follow("Copy the data")?;
+        Ok(database)
+    }
+
+    /// Boots `count` servers and the client's machine, and sets nothing up. The client tries the
+    /// addresses in turn.
+    pub fn boot(base: &Path, count: usize, addresses: &[String]) -> Result<Self> {
         let client_machine = count + 1;
         let machines = Machines::new(Lab::new(client_machine)?, base);
         machines.share_directory()?;
         machines.boot(&machines.all())?;
 
-        let disk = SharedDisk::attach(&machines)?;
-        let client =
-            SqlClient::start(&machines.lab, client_machine, format!("{ADDRESS}:5432").parse()?)?;
-        let database = Self { client, machines, servers, disk };
-        database.set_up(&database.servers)?;
-        database.follow("Copy the data")?;
-        Ok(database)
+        let with_port = |address| format!("{address}:5432").parse();
+        let addresses = addresses.iter().map(with_port).collect::<Result<Vec<_>, _>>()?;
+        let client = SqlClient::start_with_any(&machines.lab, client_machine, addresses)?;
+        Ok(Self { client, machines, servers: (1..=count).collect(), disk: None })
     }
 
     /// Installs the fence agent and PostgreSQL on these servers.
@@ -153,9 +159,15 @@ impl Database {
     /// Forms a cman cluster of the servers, with the default timeouts. The package must be
     /// installed.
     pub fn form_cluster(&self) -> Result<()> {
+        self.form_cluster_with("")
+    }
+
+    /// The same, with further options for `cman init`.
+    pub(super) fn form_cluster_with(&self, options: &str) -> Result<()> {
         let machines = &self.machines;
         let names: Vec<_> = self.servers.iter().map(|&server| Lab::name(server)).collect();
-        let invitations = machines.run(1, &format!("cman init alpha {}", names.join(" ")))?;
+        let invitations =
+            machines.run(1, &format!("cman init alpha {} {options}", names.join(" ")))?;
         let join_commands = invitations.lines().filter(|line| line.contains("cman join"));
         for (server, command) in (2..).zip(join_commands) {
             machines.run(server, command)?;
@@ -223,13 +235,23 @@ impl Database {
 
     /// Creates the table into which the client writes, and waits for its first row.
     pub fn begin_writing(&self) -> Result<()> {
-        self.machines.repeat(self.client(), &format!("pg_isready --host {ADDRESS}"), WAIT_MAX)?;
+        self.machines.repeat(self.client(), &format!("{} -c SELECT", self.psql()), WAIT_MAX)?;
         self.query(CREATE_TABLE)?;
         self.wait_for_row()
     }
 
-    fn query(&self, query: &str) -> Result<String> {
-        self.machines.run(self.client(), &format!("psql -h {ADDRESS} -U postgres -qAtc '{query}'"))
+    /// Runs a query as the client does.
+    pub fn query(&self, query: &str) -> Result<String> {
+        self.machines.run(self.client(), &format!("{} <<'END'\n{query}\nEND", self.psql()))
+    }
+
+    /// The command with which the client's machine reaches the primary.
+    #[must_use]
+    pub fn psql(&self) -> String {
+        let hosts: Vec<_> =
+            self.client.servers().iter().map(|server| server.ip().to_string()).collect();
+        let choice = "target_session_attrs=primary connect_timeout=10";
+        format!("psql -qAt -v ON_ERROR_STOP=1 'host={} user=postgres {choice}'", hosts.join(","))
     }
 
     /// Waits until the client has written a new row.
@@ -239,8 +261,11 @@ impl Database {
     }
 
     /// Returns the server that runs the database. Fails unless one server has all [`TRACES`], and
-    /// the others have none.
+    /// the others have none. Without a shared disk, it is the only primary.
     pub fn holder(&self) -> Result<usize> {
+        if self.disk.is_none() {
+            return self.primary();
+        }
         let mut found = Vec::new();
         for &server in &self.servers {
             let traces = Reader::new(&self.machines, server).traces();

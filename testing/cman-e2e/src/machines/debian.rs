@@ -68,7 +68,8 @@ impl Debian {
     /// Some packages have other names in Debian 12, and PostgreSQL has version 15 instead of 17.
     #[must_use]
     pub fn adapt(self, script: &str) -> String {
-        let versioned_phrases = ["postgresql-17", "postgresql/17/", "@17-", " 17 main", " -v 17 "];
+        let versioned_phrases =
+            ["postgresql-17", "postgresql/17/", "17/main", "17-main", " 17 main", " -v 17 "];
         let adapt =
             |script: String, phrase| script.replace(phrase, &str::replace(phrase, "17", "15"));
         match self {

@@ -10,6 +10,7 @@
 //! `cargo xtask` builds the base and the packages, and passes their paths in environment variables.
 
 pub mod database;
+pub mod database_pair;
 pub mod debian;
 pub mod disk_path;
 pub mod hardware;
@@ -141,7 +142,8 @@ const START: &str = r#"
     for group in ${groups:-}; do echo $$ >"$group/cgroup.procs"; done
     mkdir -p /run/systemd/nspawn/locks
     mount -t tmpfs tmpfs /run/systemd/nspawn/locks
-    mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/changes,workdir=$2/work" "$2/root"
+    mount -t overlay overlay "$2/root" \
+        -o "lowerdir=$1,upperdir=$2/changes,workdir=$2/work,redirect_dir=on"
     exec systemd-nspawn --quiet --register=no --keep-unit --capability=all --boot \
         ${SHARED:+"--bind=$SHARED:/mnt/shared"} \
         --directory="$2/root" --machine="$3" --network-namespace-path="/run/netns/$4""#;

@@ -43,12 +43,20 @@ struct Row {
 
 /// A client that ends when this is dropped. The server must trust it, and have its table.
 #[derive(Debug)]
-pub struct SqlClient(Arc<Mutex<Vec<Row>>>);
+pub struct SqlClient {
+    servers: Vec<SocketAddr>,
+    rows: Arc<Mutex<Vec<Row>>>,
+}
 
 impl SqlClient {
     /// Starts a thread that inserts rows from the network of a test machine.
     pub fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
         Self::start_with_interval(lab, machine, server, INTERVAL)
+    }
+
+    /// Like [`Self::start`], but goes on to the next of these servers after each failure.
+    pub fn start_with_any(lab: &Lab, machine: usize, servers: Vec<SocketAddr>) -> Result<Self> {
+        Self::spawn(lab, machine, servers, INTERVAL)
     }
 
     /// Like [`Self::start`], with this pause between two rows.
@@ -58,32 +66,49 @@ impl SqlClient {
         server: SocketAddr,
         interval: Duration,
     ) -> Result<Self> {
+        Self::spawn(lab, machine, vec![server], interval)
+    }
+
+    fn spawn(
+        lab: &Lab,
+        machine: usize,
+        servers: Vec<SocketAddr>,
+        interval: Duration,
+    ) -> Result<Self> {
         let rows = Arc::default();
         let weak = Arc::downgrade(&rows);
+        let mut next_servers = servers.clone();
         let write = move || {
             for number in 1.. {
                 let Some(rows) = weak.upgrade() else { break };
                 let sent = Instant::now();
-                if let Ok(acknowledged) = insert(server, number) {
-                    lock(&rows).push(Row { number, sent, acknowledged });
+                match insert(next_servers[0], number) {
+                    Ok(acknowledged) => lock(&rows).push(Row { number, sent, acknowledged }),
+                    Err(_) => next_servers.rotate_left(1),
                 }
                 thread::sleep(interval);
             }
         };
         lab.within(machine, || Ok(thread::spawn(write)))?;
-        Ok(Self(rows))
+        Ok(Self { servers, rows })
+    }
+
+    /// The addresses that the client tries.
+    #[must_use]
+    pub fn servers(&self) -> &[SocketAddr] {
+        &self.servers
     }
 
     /// Whether a row that was sent after this moment is acknowledged.
     #[must_use]
     pub fn has_written_since(&self, moment: Instant) -> bool {
-        lock(&self.0).last().is_some_and(|row| row.sent > moment)
+        lock(&self.rows).last().is_some_and(|row| row.sent > moment)
     }
 
     /// Returns the periods between two acknowledgements that ended after `moment`.
     #[must_use]
     pub fn gaps_since(&self, moment: Instant) -> Vec<Range<Instant>> {
-        let rows = lock(&self.0);
+        let rows = lock(&self.rows);
         let times = rows.iter().map(|row| row.acknowledged);
         let gaps = times.clone().zip(times.skip(1)).map(|(start, end)| start..end);
         gaps.filter(|gap| gap.end > moment).collect()
@@ -98,7 +123,7 @@ impl SqlClient {
     /// Checks that the table has every acknowledged row, and returns their number. `run` must run a
     /// query and return its output.
     pub fn check_rows(&self, run: impl FnOnce(&str) -> Result<String>) -> Result<usize> {
-        let acknowledged: Vec<_> = lock(&self.0).iter().map(|row| row.number).collect();
+        let acknowledged: Vec<_> = lock(&self.rows).iter().map(|row| row.number).collect();
         let stored = run("SELECT number FROM numbers")?;
         let stored = stored.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
         let lost: Vec<_> = acknowledged.iter().filter(|row| !stored.contains(row)).collect();

@@ -24,7 +24,7 @@ use std::{
 
 /// The pages on operating that have commands.
 const OPERATING: [&str; 7] =
-    ["operations", "nodes", "configuration", "restarting", "key", "lost-majority", "backup"];
+    ["troubleshooting", "nodes", "configuration", "restarting", "key", "lost-majority", "backup"];
 
 /// The addresses that the services of the guides have. The first entry is the range from .48 to
 /// .63.
@@ -184,6 +184,11 @@ impl Reader {
             self.machines.lab().ip(machine, &["address", "flush", "to", addresses])?;
         }
         Ok(())
+    }
+
+    /// Boots the machine whose power [`Self::unplug`] has cut.
+    pub(crate) fn plug_in(&mut self) -> Result<()> {
+        self.machines.boot(self.unplugged.take().as_slice())
     }
 
     /// Waits until one of the machines has sent a mail with this text. After another alert, that

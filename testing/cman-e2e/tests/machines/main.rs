@@ -12,6 +12,7 @@ mod bad_week;
 mod boot;
 mod checks;
 mod compatibility;
+mod database_pair;
 mod defaults;
 mod documents;
 mod exactly_one;

@@ -47,7 +47,7 @@ fn the_database_keeps_its_rows_and_runs_the_new_version_on_both_nodes() -> Resul
 fn upgrade(database: &Database) -> Result<()> {
     let machines = &database.machines;
     start_old_version(database)?;
-    allow_ssh_from_n1_to_n2(machines)?;
+    machines.allow_ssh_from_n1_to_n2()?;
     let watch = OverlapWatch::start(machines, &PAIR);
     ensure!(major_version(database)? == "15", "the test does not begin with the old version");
 
@@ -89,6 +89,17 @@ fn upgrade(database: &Database) -> Result<()> {
     watch.ensure_none(TRACES)
 }
 
+fn create_old_instance(machines: &Machines) -> Result<()> {
+    Debian::Bookworm.install(machines, &PAIR, &OLD_PACKAGES)?;
+    machines.run_on(&PAIR, CREATE_OLD_INSTANCE).map(drop)
+}
+
+/// Leaves both machines with only version 15, and a repository that offers version 17.
+pub(crate) fn install_only_old_version(machines: &Machines) -> Result<()> {
+    create_old_instance(machines)?;
+    machines.run_on(&PAIR, REMOVE_NEW_VERSION).map(drop)
+}
+
 /// Sets the pair up as the guide does on Debian 12, and starts the client.
 fn start_old_version(database: &Database) -> Result<()> {
     let machines = &database.machines;
@@ -99,8 +110,7 @@ fn start_old_version(database: &Database) -> Result<()> {
         follow_once(machines, &PAIR, &step)
     };
 
-    Debian::Bookworm.install(machines, &PAIR, &OLD_PACKAGES)?;
-    machines.run_on(&PAIR, CREATE_OLD_INSTANCE)?;
+    create_old_instance(machines)?;
     follow_for_old_version("Install PostgreSQL")?;
     follow_for_old_version("Copy the data")?;
     machines.run_on(&PAIR, REMOVE_NEW_VERSION)?;
@@ -111,14 +121,6 @@ fn start_old_version(database: &Database) -> Result<()> {
     database.add_power_switches()?;
     follow_for_old_version("Add the service")?;
     database.begin_writing()
-}
-
-fn allow_ssh_from_n1_to_n2(machines: &Machines) -> Result<()> {
-    let create_key = "mkdir -p .ssh; echo 'StrictHostKeyChecking accept-new' >.ssh/config
-        ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub";
-    let key = machines.run(1, create_key)?;
-    machines.run(2, &format!("mkdir -p .ssh; echo '{}' >.ssh/authorized_keys", key.trim()))?;
-    machines.run(2, "systemctl unmask ssh; systemctl start ssh").map(drop)
 }
 
 /// Returns the major version of the server that answers the client.

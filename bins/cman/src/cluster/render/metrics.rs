@@ -321,9 +321,10 @@ impl Page {
             }
         }
 
-        let help = "Whether a node could run a DRBD service alone, without losing a write";
+        let help =
+            "Whether a node could run a service with replicated data alone, without losing a write";
         self.gauge("service_copy_current", help, is_current);
-        let help = "Part of a DRBD copy that is in sync, while it is being resynchronized";
+        let help = "Part of a copy that is in sync, while it is being resynchronized";
         self.gauge("service_copy_synced_ratio", help, synced);
     }
 

@@ -21,7 +21,7 @@ impl Services<'_> {
         config: &Config,
         source: NodeId,
     ) -> Result<String, Failure> {
-        if config.nodes.len() < 3 && config.voting_witness().is_none() && !config.has_quorumd {
+        if config.nodes.len() < 3 && config.voting_witness().is_none() {
             return Err(Failure::new(
                 "This pair has no tie-breaker, so the database would stop when either node fails.",
                 format!("{UNCHANGED} Add one with `cman witness add`; see cman-two-nodes(7)."),

@@ -122,7 +122,8 @@ impl SharedDiskPair {
         for (server, hardware) in SERVERS.into_iter().zip(&mut self.hardware) {
             hardware.watchdog.attach(machines)?;
             hardware.witness.attach_witness(machines, server)?;
-            hardware.data.attach(machines, server, self.database.disk.image(), "shared")?;
+            let disk = self.database.disk.as_ref().context("the database has no shared disk")?;
+            hardware.data.attach(machines, server, disk.image(), "shared")?;
         }
         self.database.form_cluster()?;
         self.run(1, &format!("cman --yes witness add {WITNESS_URL}; cman --yes fence watchdog"))?;

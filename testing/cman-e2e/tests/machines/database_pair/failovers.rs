@@ -1,0 +1,156 @@
+//! Machines and servers fail, and no acknowledged row is lost.
+
+use super::{DATA, signal, wait_for_log, wait_for_status, with_pair};
+use anyhow::{Result, ensure};
+use cman_e2e::machines::{
+    database::{Database, WAIT_MAX},
+    database_pair::{LOCAL_PSQL, PAIR, TieBreaker},
+};
+
+/// Prints the exit status of a write on the local server that is given three seconds.
+fn try_local_write(database: &Database, machine: usize) -> Result<String> {
+    // SIGKILL keeps `psql` from cancelling the commit.
+    let write = format!("timeout -s KILL 3 {LOCAL_PSQL} -c 'CREATE TABLE unacknowledged ()'");
+    database.machines.run(machine, &format!("{write} >/dev/null 2>&1 || printf $?"))
+}
+
+#[test]
+fn the_standby_takes_over_and_the_former_primary_returns_as_one() -> Result<()> {
+    with_pair(TieBreaker::ThirdNode, |database| {
+        database.outage(|| database.cut_power(1))?;
+        wait_for_status(database, 2, "service db runs on n2 without a standby")?;
+        database.machines.run(2, "! cman status | grep 'node may fail'")?;
+
+        database.restore_power(1)?;
+        database.wait_until_paired()?;
+        ensure!(database.holder()? == 2, "the return of n1 has moved the database");
+
+        database.outage(|| database.crash(2))?;
+        ensure!(database.holder()? == 1, "the database has stayed on n2 after its crash");
+        database.machines.run(1, "cman service start db").map(drop)
+    })
+}
+
+#[test]
+fn a_stale_copy_waits_until_an_operator_gives_the_other_one_up() -> Result<()> {
+    with_pair(TieBreaker::ThirdNode, |database| {
+        let machines = &database.machines;
+        database.outage(|| database.cut_power(2))?;
+        database.cut_power(1)?;
+        database.restore_power(2)?;
+        wait_for_status(database, 2, "cman service start db --accept-data-loss n2")?;
+        ensure!(database.holder().is_err(), "the stale copy was promoted");
+
+        // The first way out loses nothing.
+        database.restore_power(1)?;
+        database.check_both_copies()?;
+
+        // The second way out loses this table, but keeps the directory that has it.
+        database.query("ALTER TABLE numbers RENAME TO closed_to_the_client")?;
+        machines.shut_down(2)?;
+        database.query("CREATE TABLE given_up ()")?;
+        database.cut_power(1)?;
+        database.restore_power(2)?;
+        machines.run(2, "cman wait --quorum; cman --yes service start db --accept-data-loss n2")?;
+        database.restore_power(1)?;
+        database.wait_until_paired()?;
+        ensure!(database.query_on(1, "SELECT to_regclass('given_up')")?.is_empty());
+        machines.run(1, &format!("ls {DATA}.foreign-*/global/pg_control"))?;
+        database.query("ALTER TABLE closed_to_the_client RENAME TO numbers").map(drop)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn after_a_power_cut_of_both_the_copies_confirm_each_other() -> Result<()> {
+    with_pair(TieBreaker::Witness, |database| {
+        database.outage(|| {
+            // Without its network, n1 cannot go alone when n2 disappears first.
+            database.machines.lab().plug(1, false)?;
+            database.cut_power(2)?;
+            database.cut_power(1)?;
+            PAIR.into_iter().try_for_each(|server| database.restore_power(server))
+        })?;
+        database.wait_until_paired()?;
+        let rewinds = "! journalctl --unit cman-services | grep 'being rewound'";
+        database.machines.run_on(&PAIR, rewinds).map(drop)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_former_primary_acknowledges_nothing_whoever_runs_it() -> Result<()> {
+    with_pair(TieBreaker::Witness, |database| {
+        let machines = &database.machines;
+
+        // Only PostgreSQL resumes, so cman cannot stop it.
+        machines.lab().plug(1, false)?;
+        machines.set_paused(1, true)?;
+        machines.lab().ip(1, &["address", "flush", "to", "10.77.0.50"])?;
+        database.wait_for_row()?;
+        machines.lab().plug(1, true)?;
+        machines.run(1, "pkill -CONT --uid postgres")?;
+        ensure!(try_local_write(database, 1)? == "137", "the commit did not wait");
+        machines.set_paused(1, false)?;
+        database.wait_until_paired()?;
+        ensure!(database.query_on(2, "SELECT to_regclass('unacknowledged')")?.is_empty());
+
+        // systemd starts it as a standby, even without cman.
+        machines
+            .run(2, "systemctl stop cman-services cman; systemctl restart postgresql@17-main")?;
+        database.wait_for_row()?;
+        ensure!(try_local_write(database, 2)? == "1", "the write was not refused");
+        machines.run(2, "systemctl start cman cman-services").map(drop)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_commit_waits_for_a_stalled_standby_until_the_primary_has_gone_alone() -> Result<()> {
+    with_pair(TieBreaker::Witness, |database| {
+        // No timeout of PostgreSQL ends the wait. The record is stored before the commit returns.
+        signal(database, 2, "STOP", "walreceiver")?;
+        let commit = "SET statement_timeout = '500ms'; SET lock_timeout = '500ms';
+            CREATE TABLE first ();
+            SELECT pg_stat_file('/var/lib/cman-postgresql/17-main/alone.conf', true) IS NULL";
+        ensure!(database.query_on(1, commit)? == "f", "a commit was acknowledged too early");
+        wait_for_log(database, 1, "n2 has stopped confirming commits")?;
+        wait_for_status(database, 1, "without a standby")?;
+
+        signal(database, 2, "CONT", "walreceiver")?;
+        database.wait_until_paired()?;
+
+        // A commit whose session is ended while it waits is not acknowledged.
+        signal(database, 2, "STOP", "walreceiver")?;
+        let end_waiting = format!(
+            "{LOCAL_PSQL} -c 'CREATE TABLE second ()' & writer=$!; sleep 1
+            {LOCAL_PSQL} -c \"SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+                WHERE wait_event = 'SyncRep'\"
+            ! wait $writer"
+        );
+        database.machines.run(1, &end_waiting)?;
+        signal(database, 2, "CONT", "walreceiver")
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_standby_does_not_count_until_the_checkpointer_has_made_commits_wait() -> Result<()> {
+    with_pair(TieBreaker::Witness, |database| {
+        let machines = &database.machines;
+        machines.shut_down(2)?;
+        wait_for_status(database, 1, "without a standby")?;
+        signal(database, 1, "STOP", "checkpointer")?;
+        machines.boot(&[2])?;
+
+        // PostgreSQL calls the standby synchronous, although commits do not wait for it yet.
+        let sync_state = "SELECT sync_state FROM pg_stat_replication";
+        machines.repeat(1, &format!("{LOCAL_PSQL} -c '{sync_state}' | grep quorum"), WAIT_MAX)?;
+        machines.run(1, "sleep 4; ! cman service show db | grep 'current on n1 and n2'")?;
+
+        signal(database, 1, "CONT", "checkpointer")?;
+        database.wait_until_paired()?;
+        database.outage(|| database.cut_power(1))?;
+        database.restore_power(1)
+    })
+}
