@@ -109,8 +109,12 @@ impl Repair {
             self.restarting_since = Some(now);
         }
 
-        if reading.is_streaming || reading.replayed > self.furthest_replayed {
-            self.furthest_replayed = self.furthest_replayed.max(reading.replayed);
+        if reading.is_streaming {
+            // After a crash, the replay begins at an earlier point, and that is progress too.
+            self.furthest_replayed = None;
+            self.stuck_since = None;
+        } else if reading.replayed > self.furthest_replayed {
+            self.furthest_replayed = reading.replayed;
             self.stuck_since = None;
         }
     }
