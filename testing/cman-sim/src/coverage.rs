@@ -160,6 +160,13 @@ coverage_points! {
     AddedNodes, 10, "nodes that a deployment has gained";
     LoneWriters, 500, "answers of the fence-peer handler that let DRBD go on without its peer";
     AcceptedLosses, 20, "starts with an old DRBD copy that an operator has allowed";
+    Promotions, 2_000, "promotions of a PostgreSQL standby";
+    Pairings, 2_000, "PostgreSQL primaries that have got their standby back";
+    Rewinds, 200, "rewinds of a PostgreSQL copy that had diverged";
+    NewCopies, 1_000, "new copies of a PostgreSQL database";
+    InterruptedTasks, 200, "faults in the midst of a keeper's task on PostgreSQL";
+    MissedCommits, 100, "machines that resumed with a stopped clock, and had missed commits";
+    ChosenCopies, 20, "PostgreSQL copies that an operator has chosen although they lacked commits";
 
     // The last phase of a random run, in which the recovered cluster must detect a crash in time.
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
@@ -171,6 +178,13 @@ impl CoveragePoint {
     pub const fn is_required_of(self, kind: RunKind) -> bool {
         match self {
             Self::LoneWriters | Self::AcceptedLosses => matches!(kind, RunKind::Drbd),
+            Self::Promotions
+            | Self::Pairings
+            | Self::Rewinds
+            | Self::NewCopies
+            | Self::InterruptedTasks
+            | Self::MissedCommits
+            | Self::ChosenCopies => matches!(kind, RunKind::Postgresql),
             Self::DiskConflicts => matches!(kind, RunKind::Services | RunKind::DiskWitness),
             // In other runs too few clusters have such a disk for a minimum to be reliable.
             Self::DiskTornWrites => matches!(kind, RunKind::DiskWitness),

@@ -154,6 +154,7 @@ pub fn print_all(seeds: u64, with_scenarios: bool) {
         ("services", RunKind::Services),
         ("disk-witness", RunKind::DiskWitness),
         ("drbd", RunKind::Drbd),
+        ("postgresql", RunKind::Postgresql),
     ];
     let schedules = schedules::ALL.map(|schedule| (schedule.name, RunKind::Schedule(schedule)));
     for (name, kind) in kinds.into_iter().chain(schedules) {

@@ -43,6 +43,8 @@ pub enum RunKind {
     DiskWitness,
     /// Deployments in which a service has its data on DRBD.
     Drbd,
+    /// Deployments in which a service is a replicated PostgreSQL.
+    Postgresql,
 }
 
 /// The seeds to run, and how.
@@ -100,9 +102,11 @@ pub fn run_seed(run: RunKind, options: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Services | RunKind::DiskWitness | RunKind::Drbd => {
-            (None, None)
-        }
+        RunKind::PermanentFault
+        | RunKind::Services
+        | RunKind::DiskWitness
+        | RunKind::Drbd
+        | RunKind::Postgresql => (None, None),
     };
     let options = RunOptions { only, schedule, ..*options };
 
@@ -114,6 +118,7 @@ pub fn run_seed(run: RunKind, options: &RunOptions) -> Outcome {
             deployment::run(&options, needs_disk_witness)
         }
         RunKind::Drbd => deployment::run_with_drbd(&options),
+        RunKind::Postgresql => deployment::run_with_postgresql(&options),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: options.nodes.unwrap_or_else(|| random_run::draw_nodes(options.seed)),

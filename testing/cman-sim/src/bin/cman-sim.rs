@@ -121,7 +121,7 @@ struct RunArgs {
     #[arg(long)]
     nodes: Option<usize>,
     /// Only faults of this kind, only this schedule (`mixed-files`), `services`, `disk-witness`,
-    /// `drbd`, or `permanent` for faults that never end; see `list`.
+    /// `drbd`, `postgresql`, or `permanent` for faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -185,6 +185,7 @@ fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
         Some("services") => Ok(RunKind::Services),
         Some("disk-witness") => Ok(RunKind::DiskWitness),
         Some("drbd") => Ok(RunKind::Drbd),
+        Some("postgresql") => Ok(RunKind::Postgresql),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -397,6 +398,7 @@ fn list() {
     print_text!("  {:<40} services with fencing, a tie-breaker and an operator", "services");
     print_text!("  {:<40} the same, always with a witness on a disk", "disk-witness");
     print_text!("  {:<40} the same, with a service whose data DRBD mirrors", "drbd");
+    print_text!("  {:<40} the same, with a replicated PostgreSQL", "postgresql");
 }
 
 #[cfg(test)]

@@ -193,6 +193,9 @@ impl Deployment<'_> {
         self.keepers.machines.repair_watchdogs();
         self.repair_parts();
         self.repair_replication();
+        if let Some(database) = &mut self.keepers.database {
+            database.repair();
+        }
         for host in 0..self.layout.nodes {
             set_store_access(self.world, host, StoreAccess::default());
             let is_ready = true;
@@ -262,6 +265,9 @@ impl Deployment<'_> {
         self.world.reinstall(host, file);
         if let Some(mirror) = &mut self.keepers.mirror {
             mirror.replace_disk(host);
+        }
+        if let Some(database) = &mut self.keepers.database {
+            database.replace_disk(host);
         }
         self.world.hosts[host].machine += 1;
     }

@@ -65,6 +65,8 @@ pub(crate) struct Layout {
     pub(crate) has_disk: bool,
     /// Whether the first service has its data on a DRBD resource of the first two hosts.
     pub(crate) has_drbd: bool,
+    /// Whether the first service is a PostgreSQL that the first two hosts replicate.
+    pub(crate) has_postgresql: bool,
     /// Whether the timeouts are the default ones. Otherwise they are drawn.
     pub(crate) has_default_times: bool,
     /// The tolerance, unless it is drawn together with the other times.
@@ -92,8 +94,8 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 }
 
 impl Layout {
-    /// A layout with random times and without DRBD. If it has a witness, that uses a directory
-    /// rather than a disk.
+    /// A layout with random times and without replicated data. If it has a witness, that uses a
+    /// directory rather than a disk.
     pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
         Self {
             nodes,
@@ -101,6 +103,7 @@ impl Layout {
             fencing,
             has_disk: false,
             has_drbd: false,
+            has_postgresql: false,
             has_default_times: false,
             tolerance_ms: None,
         }
@@ -141,6 +144,20 @@ impl Layout {
             if has_fencing && layout.arbiter != Arbiter::TwoNode {
                 return Self { has_drbd: true, ..layout };
             }
+        }
+    }
+
+    /// Draws a pair with a witness or with a third node. PostgreSQL needs no fencing, so most of
+    /// these clusters have none.
+    pub(super) fn draw_for_postgresql(prng: &mut Prng, nodes: Option<usize>) -> Self {
+        use FenceKind::{Guard, Power, Unfenced};
+        let nodes = nodes.unwrap_or(one_of(prng, &[2, 3]));
+        let arbiter = if nodes.is_multiple_of(2) { Arbiter::Witness } else { Arbiter::Majority };
+        let fencing = one_of(prng, &[Unfenced, Unfenced, Unfenced, Unfenced, Guard, Power]);
+        Self {
+            has_postgresql: true,
+            has_disk: prng.below(4) == 0,
+            ..Self::new(nodes, arbiter, fencing)
         }
     }
 

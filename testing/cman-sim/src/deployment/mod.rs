@@ -14,6 +14,11 @@
 //! | `faults` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the configuration |
 //! | `services` | random services, steps that fail, changes of readiness, and manual upgrades |
+//! | `copies` | what is the same for all services with a copy of their data on two hosts |
+//! | `database` | a replicated PostgreSQL: how it is added, and how its standby has to return |
+//! | `database_rounds` | the rounds of a deployment with such a database, and its faults |
+//! | `database_cases` | the steps of the scenarios with such a database |
+//! | `stopped_clocks` | rounds in which machines are paused with their clocks, among other faults |
 //! | `replication` | a service on DRBD: its faults, and the operator's repairs |
 //! | `maintenance` | maintenances that announce an outage of the network |
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
@@ -41,7 +46,11 @@
 mod assumptions;
 pub(crate) mod comebacks;
 mod confirm_off;
+pub(crate) mod copies;
 mod countdowns;
+mod database;
+mod database_cases;
+mod database_rounds;
 mod faults;
 pub(crate) mod half_broken;
 mod interruptions;
@@ -55,12 +64,13 @@ mod outages;
 pub(crate) mod pauses;
 mod recovery;
 mod recurring_hang;
-pub(crate) mod replication;
+mod replication;
 pub(crate) mod reporting;
 mod reshaping;
 mod services;
 mod shown_status;
 mod shutdown;
+mod stopped_clocks;
 mod survivor;
 pub(crate) mod two_faults;
 mod verdict;
@@ -76,7 +86,7 @@ use crate::{
     clock::{Real, nanos, up_to},
     cluster::Cluster,
     faults::Faults,
-    locks::{Keepers, drbd::Mirror, system::RESOURCES},
+    locks::{Keepers, drbd::Mirror, postgresql::Database, system::RESOURCES},
     random_run::{Outcome, RunOptions},
     scenarios::helpers::split,
     violation::{Check, Violation},
@@ -120,6 +130,8 @@ pub(crate) struct Deployment<'a> {
     rules_varied_at: Real,
     /// For each dead host, the daemons that knew the promise of its guard when it died.
     promise_known_to: BTreeMap<usize, Vec<MemberId>>,
+    /// For each host whose status calls a stale copy of PostgreSQL current, since when it does so.
+    misled_since: BTreeMap<usize, Real>,
 }
 
 /// Runs one seed. If the cluster has a *witness*, a tie-breaker with a log on shared storage, that
@@ -140,6 +152,14 @@ pub(crate) fn run_with_drbd(run_options: &RunOptions) -> Outcome {
     // As in `run`, the constant gives this kind of run its own random numbers.
     let mut prng = Prng::new(run_options.seed ^ 0x6472_6264);
     let layout = Layout::draw_for_drbd(&mut prng, run_options.nodes);
+    run_layout(run_options, layout, prng)
+}
+
+/// Runs one seed whose first service is a replicated PostgreSQL.
+pub(crate) fn run_with_postgresql(run_options: &RunOptions) -> Outcome {
+    // As in `run`, the constant gives this kind of run its own random numbers.
+    let mut prng = Prng::new(run_options.seed ^ 0x7067_7371);
+    let layout = Layout::draw_for_postgresql(&mut prng, run_options.nodes);
     run_layout(run_options, layout, prng)
 }
 
@@ -185,6 +205,9 @@ impl<'a> Deployment<'a> {
             let shares_network = prng.below(2) == 0;
             keepers.mirror = Some(Mirror::new(shares_network));
         }
+        if layout.has_postgresql {
+            keepers.database = Some(Database::new(world));
+        }
         keepers.machines.boots_within = Some(BOOT_TIME_MAX);
         let spare = layout.nodes;
         keepers.machines.power_off(world, spare);
@@ -202,6 +225,7 @@ impl<'a> Deployment<'a> {
             surviving_proof: None,
             rules_varied_at: 0,
             promise_known_to: BTreeMap::new(),
+            misled_since: BTreeMap::new(),
         }
     }
 
@@ -219,6 +243,9 @@ impl<'a> Deployment<'a> {
 
     fn run_rounds(mut self) -> Check {
         self.install()?;
+        if self.layout.has_postgresql {
+            return self.run_database_rounds();
+        }
 
         for _ in 0..ROUNDS {
             self.run_random_round()?;
@@ -289,6 +316,9 @@ impl<'a> Deployment<'a> {
 
         if self.layout.has_drbd && self.once_in(2) {
             self.inject_replication_fault();
+        }
+        if self.layout.has_postgresql && self.once_in(2) {
+            self.inject_database_fault(victim);
         }
         if self.once_in(2) {
             self.inject_work_fault(victim);
@@ -381,7 +411,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// Lets time pass, and calls `observe` at least once a second. At each full second, the daemons
-    /// check whether a maintenance has expired.
+    /// check whether a maintenance has expired, and what they show about the copies is checked.
     fn run_observing(&mut self, span: Duration, mut observe: impl FnMut(&Self)) -> Check {
         let end = self.world.now + nanos(span);
         let interval = nanos(maintenance::END_CHECK_INTERVAL);
@@ -391,6 +421,7 @@ impl<'a> Deployment<'a> {
             self.keepers.run(self.world, step)?;
             if self.world.now >= check_at {
                 self.end_due_maintenance();
+                self.check_shown_copies()?;
             }
             observe(self);
         }

@@ -11,10 +11,7 @@ use super::{
 use crate::{
     cluster::Cluster,
     conf::{Conf, FILE_NAME},
-    locks::{
-        drbd,
-        system::{UNITS, index_of},
-    },
+    locks::system::{UNITS, index_of},
     scenarios::helpers::split,
     violation::{Check, Violation},
     witness::withhold_installs,
@@ -144,8 +141,8 @@ impl Deployment<'_> {
         let on = self.draw_host();
         let tried_on = self.prng.index(self.layout.nodes.min(2));
         let has_unit = index != ADDRESS_ONLY_SERVICE;
-        let is_on_drbd = self.layout.has_drbd && index == drbd::WORK;
-        if has_unit && !is_on_drbd && self.once_in(4) {
+        let has_copies = self.copy_hosts().is_some() && index == MAIN_SERVICE;
+        if has_unit && !has_copies && self.once_in(4) {
             self.world.log(tried_on, || format!("starts unit {index} by hand"));
             self.keepers.system(tried_on).units[index].steps[0].start_by_hand();
         }
@@ -208,7 +205,9 @@ impl Deployment<'_> {
     /// Restarts, moves or renames a service, or removes it and adds it again.
     fn operate_service(&mut self, on: usize, service: &ServiceConfig) -> Check {
         let name = &service.name;
-        match self.prng.below(6) {
+        // The removal of a replicated PostgreSQL ends the pair, which is not simulated.
+        let choices = if service.postgresql().is_some() { 4 } else { 6 };
+        match self.prng.below(choices) {
             0 => {
                 for (verb, is_enabled) in [("stop", false), ("start", true)] {
                     let command = format!("service {verb} {name}");

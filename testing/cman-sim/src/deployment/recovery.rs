@@ -177,6 +177,9 @@ impl Deployment<'_> {
         if self.lacks_second_copy(parsed) {
             return Some(format!("the second copy: {:?}", self.keepers.mirror));
         }
+        if let Some(missing) = self.missing_standby(on) {
+            return Some(missing);
+        }
 
         let mut expected =
             parsed.config.services.iter().filter(|service| self.may_run(parsed, service));
@@ -217,7 +220,10 @@ impl Deployment<'_> {
         if !service.addresses.is_empty() {
             parts.push(Part::Address);
         }
-        if !service.steps.is_empty() {
+        // PostgreSQL runs on both of its hosts, and is no step that the keeper starts as a unit.
+        let database = service.postgresql().and(self.keepers.database.as_ref());
+        let step_count = if database.is_some() { 0 } else { service.steps.len() };
+        if step_count > 0 {
             parts.push(Part::Unit);
         }
 
@@ -227,7 +233,8 @@ impl Deployment<'_> {
             .filter(|host| self.keepers.holds(self.world, *host, index));
         holders.find(|&host| {
             parts.iter().all(|&part| self.keepers.hosts_with(part, index).eq([host]))
-                && self.keepers.has_steps(host, index, service.steps.len())
+                && self.keepers.has_steps(host, index, step_count)
+                && database.is_none_or(|database| database.is_primary(host))
         })
     }
 
@@ -259,6 +266,7 @@ impl Deployment<'_> {
             self.undrain(on, host)?;
         }
         self.follow_copy_alarms(on)?;
+        self.follow_database_alarms(on, is_overdue)?;
         self.reboot_fenced_members(on);
         Ok(())
     }

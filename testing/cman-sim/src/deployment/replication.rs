@@ -8,7 +8,7 @@
 
 use cman_config::{Mount, Parsed, ServiceConfig, Step};
 use cman_edit::NewService;
-use cman_ipc::copies::{CopyState, DataCopy};
+use cman_ipc::copies::CopyState;
 use cman_node::Session;
 use cman_service::copies;
 use cman_verdict::failover::recovery::Purpose;
@@ -16,10 +16,10 @@ use core::time::Duration;
 
 use super::{
     Deployment,
+    copies::{DIVERGENCE_TIME, TAKEOVER_TIME},
     layout::{node_name, one_of},
 };
 use crate::{
-    clock::nanos,
     locks::{
         defects::DiskPath,
         drbd::{Mirror, WORK},
@@ -33,12 +33,6 @@ use crate::{
 const EVENTS_MAX: u64 = 6;
 /// The limits for the pause after each fault or command. A repeated value is drawn more often.
 const EVENT_GAP_SECONDS_MAX: [u64; 4] = [1, 4, 4, 16];
-/// A host without a copy. In the fixed scenarios, the first two hosts have the copies.
-const THIRD_HOST: usize = 2;
-/// Longer than a failover with the slowest fencing.
-const TAKEOVER_TIME: Duration = Duration::from_secs(90);
-/// Within this time, a primary has noticed the loss of its peer and has written without it.
-const DIVERGENCE_TIME: Duration = Duration::from_secs(6);
 
 /// A standby knows that its copy is current once its partner has confirmed that. The confirmation
 /// stays valid as long as the service is the same, and the standby keeps its quorum and its keeper,
@@ -49,18 +43,6 @@ pub(super) struct CopyProof {
     service: String,
     /// Identifies the keeper's connection, and the present uninterrupted stretch of quorum.
     keeper_tenure: (Session, u64),
-}
-
-/// What happens after the standby has missed a write, and the primary has died.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Sequel {
-    PrimaryReturns,
-    /// The standby reboots too, and so forgets all that it knew. Then the primary returns.
-    BothReboot,
-    /// The primary returns while the standby is off.
-    PrimaryReturnsAlone,
-    /// The operator accepts the loss. Then the former primary returns while the other one is off.
-    Override,
 }
 
 impl Deployment<'_> {
@@ -88,7 +70,7 @@ impl Deployment<'_> {
                 Step::Mount(mount),
                 Step::Unit(UNITS[WORK].to_owned()),
             ],
-            nodes: &self.copy_hosts().map(node_name),
+            nodes: &self.drbd_hosts().map(node_name),
             values: &[],
         };
         self.edit(on, &format!("service add {name} --drbd r0"), |file| {
@@ -96,15 +78,8 @@ impl Deployment<'_> {
         })
     }
 
-    fn copy_hosts(&self) -> [usize; 2] {
+    fn drbd_hosts(&self) -> [usize; 2] {
         self.keepers.mirror.as_ref().map(Mirror::hosts).unwrap_or_default()
-    }
-
-    /// The state of the copy of `host`, as the status on the host `on` shows it.
-    pub(super) fn shown_copy(&self, on: usize, host: usize) -> DataCopy {
-        let node = self.world.hosts[host].node;
-        let all = self.drbd_service(on).map(|service| copies::of(&service, &self.requests(on, "")));
-        all.into_iter().flatten().find(|copy| copy.node == node).unwrap_or(DataCopy::unknown(node))
     }
 
     /// Notes whether the partner of a host that is about to die can prove that its copy is current.
@@ -142,16 +117,9 @@ impl Deployment<'_> {
         services.iter().find(|service| service.drbd().is_some()).cloned()
     }
 
-    pub(super) fn cut_replication(&mut self) {
-        self.world.log_world("replication is cut");
-        if let Some(mirror) = &mut self.keepers.mirror {
-            mirror.is_cut = true;
-        }
-    }
-
     /// One fault of the replication or of a disk, or one repair.
     pub(super) fn inject_replication_fault(&mut self) {
-        let hosts = self.copy_hosts();
+        let hosts = self.drbd_hosts();
         let host = one_of(&mut self.prng, &hosts);
         match self.prng.below(8) {
             0..3 => self.cut_replication(),
@@ -212,7 +180,7 @@ impl Deployment<'_> {
             return false;
         };
 
-        let hosts = self.copy_hosts();
+        let hosts = self.drbd_hosts();
         let copies = copies::of(service, &self.requests(hosts[0], ""));
         hosts.iter().all(|host| self.living_hosts().contains(host))
             && hosts.iter().any(|host| self.has_intact_copy(*host))
@@ -240,7 +208,7 @@ impl Deployment<'_> {
         }
 
         // Help each host whose partner is dead.
-        let [first, second] = self.copy_hosts();
+        let [first, second] = self.drbd_hosts();
         for (host, partner) in [(first, second), (second, first)] {
             if !self.keepers.machines.dead.contains(&partner) {
                 continue;
@@ -285,48 +253,6 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Replication is cut, the primary acknowledges further writes, and then it dies. The service
-    /// must stay down until the `sequel` allows a start. The cluster needs a third node, which
-    /// keeps the quorum throughout.
-    pub(crate) fn lose_newer_copy(&mut self, sequel: Sequel) -> Check {
-        let primary = self.keepers.holder(WORK).unwrap_or_default();
-        // The copies are on the hosts 0 and 1.
-        let standby = 1 - primary;
-        self.cut_replication();
-        self.run_for(DIVERGENCE_TIME)?;
-        let has_missed_write = self.keepers.mirror.iter().all(|mirror| mirror.lacks_write(standby));
-        expect(self.world, has_missed_write, "the primary goes on without the standby")?;
-
-        self.kill_machine(primary);
-        if matches!(sequel, Sequel::BothReboot) {
-            self.keepers.machines.reboot(self.world, standby, Duration::ZERO);
-        }
-        self.expect_holder(None)?;
-
-        match sequel {
-            Sequel::PrimaryReturns | Sequel::BothReboot => {
-                self.revive(primary);
-                self.expect_holder(Some(primary))?;
-            }
-            Sequel::PrimaryReturnsAlone => {
-                self.kill_machine(standby);
-                self.revive(primary);
-                self.expect_holder(Some(primary))?;
-            }
-            Sequel::Override => {
-                // The operator accepts the loss, so the service starts on the old copy.
-                self.follow_copy_alarms(THIRD_HOST)?;
-                self.expect_holder(Some(standby))?;
-                self.kill_machine(standby);
-                self.revive(primary);
-                // The copy of the former primary has been discarded, and must not be used.
-                self.expect_holder(None)?;
-                self.revive(standby);
-            }
-        }
-        self.recover()
-    }
-
     /// Each node of a pair runs alone in turn. The first one raises the version of the
     /// configuration several times. On the second one, the operator discards the copy of the first.
     /// When the two meet without quorum, that choice must win against the higher version.
@@ -358,43 +284,5 @@ impl Deployment<'_> {
         let holder = self.keepers.holder(WORK);
         expect(self.world, holder == Some(chosen), "the service runs on the chosen copy")?;
         self.recover()
-    }
-
-    /// One of the two machines loses its power. The other one must write within the limit.
-    pub(crate) fn time_power_cut(&mut self, hits_primary: bool, limit: Duration) -> Check {
-        let primary = self.keepers.holder(WORK).unwrap_or_default();
-        let victim = if hits_primary { primary } else { 1 - primary };
-        self.kill_machine(victim);
-
-        let began = self.world.now;
-        let survivor = 1 - victim;
-        // Forget the writes from before the power cut.
-        self.take_last_writer();
-        while self.take_last_writer() != Some(survivor) {
-            let is_in_time = self.world.now < began + nanos(limit);
-            expect(self.world, is_in_time, format!("the survivor writes within {limit:?}"))?;
-            self.run_for(Duration::from_millis(100))?;
-        }
-
-        let pause = Duration::from_nanos(self.world.now - began);
-        self.world.log_world(&format!("writes have paused for {pause:?}"));
-        Ok(())
-    }
-
-    fn take_last_writer(&mut self) -> Option<usize> {
-        self.keepers.mirror.as_mut().and_then(Mirror::take_last_writer)
-    }
-
-    /// Waits for longer than a failover takes, and then expects the service on this host, or
-    /// nowhere.
-    fn expect_holder(&mut self, expected: Option<usize>) -> Check {
-        self.run_for(TAKEOVER_TIME)?;
-        let service = self.drbd_service(THIRD_HOST);
-        let holder = service.and_then(|service| self.running_host(&service));
-        expect(
-            self.world,
-            holder == expected,
-            format!("the service runs on {expected:?}, not on {holder:?}"),
-        )
     }
 }

@@ -7,7 +7,7 @@
 //! a service.
 
 use super::{
-    Deployment,
+    Deployment, MAIN_SERVICE,
     layout::{node_name, one_of},
 };
 use crate::{
@@ -74,6 +74,9 @@ impl Deployment<'_> {
     ) -> Result<bool, Violation> {
         if self.layout.has_drbd && index == drbd::WORK {
             return self.add_drbd_service(on);
+        }
+        if self.layout.has_postgresql && index == MAIN_SERVICE {
+            return self.add_database(on);
         }
 
         self.names += 1;
@@ -151,6 +154,9 @@ impl Deployment<'_> {
         let Some(service) = self.draw_service(host, |service| !service.steps.is_empty()) else {
             return;
         };
+        if service.postgresql().is_some() {
+            return self.inject_database_fault(host);
+        }
         let work = Work::of(&service);
         let span = self.seconds_up_to(STEP_FAULT_SECONDS_MAX);
         let step = self.prng.index(work.steps.len());

@@ -145,8 +145,8 @@ impl Deployment<'_> {
     }
 
     /// Stops a service, removes it, and adds it again under another name. With a quorum device, or
-    /// with DRBD while one of its nodes is absent (DR-02), the cluster would refuse that, so the
-    /// service is only stopped and started.
+    /// with replicated data while one of its nodes is absent (DR-02, PG-01), the cluster would
+    /// refuse that, so the service is only stopped and started.
     fn redefine_service(&mut self, on: usize) -> Check {
         let services =
             self.conf(on).map(|conf| conf.parsed.config.services.clone()).unwrap_or_default();
@@ -159,7 +159,7 @@ impl Deployment<'_> {
         self.retry_edit(on, "service stop", |file| {
             cman_edit::enable_service(file, name, is_enabled)
         })?;
-        if self.layout.arbiter == Arbiter::Device || steps.iter().any(|step| step.drbd().is_some())
+        if self.layout.arbiter == Arbiter::Device || service.is_some_and(ServiceConfig::has_copies)
         {
             let is_enabled = true;
             return self.retry_edit(on, "service start", |file| {
@@ -342,6 +342,9 @@ impl Deployment<'_> {
         self.run_for(ATTEMPT_PAUSE)?;
         if let Some(mirror) = &mut self.keepers.mirror {
             mirror.replace_host(dead, spare);
+        }
+        if let Some(database) = &mut self.keepers.database {
+            database.replace_host(dead, spare);
         }
         // The spare now counts as a node, but as a dead one until the caller invites it.
         self.layout.nodes += 1;

@@ -13,6 +13,7 @@ use cman_service::{
     check_result::{CheckResult, FailureKind},
     details::Details,
     keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
+    postgresql::Task,
     reports::Reports,
     units::UnitState,
 };
@@ -28,6 +29,7 @@ use super::{
     copy_requests::CopyRequests,
     defects::DiskPath,
     drbd::KeeperCopy,
+    postgresql::Driver,
     process::Process,
     steps::{self, STEPS_MAX},
     system::{ADDRESS_LIFETIME, RESOURCES, index_of},
@@ -82,6 +84,8 @@ struct Slot {
     copy_requests: Option<CopyRequests>,
     /// Present if the service uses DRBD.
     drbd: Option<KeeperCopy>,
+    /// Present if the service is a replicated PostgreSQL.
+    postgresql: Option<Driver>,
 }
 
 #[derive(Debug)]
@@ -140,6 +144,14 @@ impl Keeper {
     /// The kind of the lock of a request.
     pub(super) fn kind_of(&self, request: u64) -> Option<LockKind> {
         Some(self.slots.iter().find(|slot| slot.request == Some(request))?.service.work().kind())
+    }
+
+    fn drivers(&self) -> impl Iterator<Item = &Driver> {
+        self.slots.iter().filter_map(|slot| slot.postgresql.as_ref())
+    }
+
+    pub(super) fn database_task(&self) -> Option<Task> {
+        self.drivers().find_map(Driver::task)
     }
 
     pub(super) const fn has_no_service(&self) -> bool {
@@ -205,7 +217,9 @@ impl Keeper {
             let at = *self.notices_loss_at.get_or_insert_with(late);
             return around.now >= at;
         }
-        !self.process.inbox.is_empty() || around.now >= self.ran_at + TICK
+        !self.process.inbox.is_empty()
+            || around.now >= self.ran_at + TICK
+            || self.drivers().any(|driver| driver.is_due(around.now))
     }
 
     /// One pass of the main loop.
@@ -402,6 +416,7 @@ impl Keeper {
         self.slots.push(Slot {
             copy_requests: has_copies.then(CopyRequests::default),
             drbd: service.work().drbd().map(|_| KeeperCopy::default()),
+            postgresql: service.work().postgresql().map(|_| Driver::default()),
             details: Details::new(&service.work().name),
             details_request: None,
             service,
@@ -471,6 +486,9 @@ impl Slot {
         if let Some(drbd) = &mut self.drbd {
             drbd.poll(&mut self.service, host, around);
         }
+        if let Some(driver) = &mut self.postgresql {
+            driver.poll(&mut self.service, host, around);
+        }
 
         // A disk that works answers a probe long before the next tick, so the service is advanced
         // again as long as probes finish.
@@ -487,6 +505,13 @@ impl Slot {
                     Some(Action::Drbd(action)) => {
                         if let Some(drbd) = &mut self.drbd {
                             drbd.perform(action, host, around);
+                        }
+                    }
+                    Some(Action::Postgresql(task)) => {
+                        if let Some((driver, pair)) =
+                            self.postgresql.as_mut().zip(self.service.pair())
+                        {
+                            driver.begin(task, pair.replication.generation, host, around);
                         }
                     }
                     Some(action) => self.tell_daemon(action, process, last_id),
@@ -613,8 +638,8 @@ impl Slot {
         }
     }
 
-    /// Carries out an action on the machine. An action for the daemon or for DRBD is returned
-    /// instead.
+    /// Carries out an action on the machine. An action for the daemon, for DRBD or for PostgreSQL
+    /// is returned instead.
     fn perform(
         &mut self,
         action: Action,
@@ -628,7 +653,7 @@ impl Slot {
             return None;
         }
 
-        let Surroundings { world, system, mirror, data, now, chance, begun, .. } = around;
+        let Surroundings { world, system, mirror, database, data, now, chance, begun, .. } = around;
         let work = self.service.work();
         let chain = &mut system.units[self.index];
         match (action, self.grant) {
@@ -688,7 +713,12 @@ impl Slot {
             }
             (Action::CancelReadyCheck, _) => self.ready_check = None,
             (Action::RunCheck(check), _) => {
-                let result = system.check_health(work);
+                let result = match database {
+                    Some(database) if self.postgresql.is_some() => {
+                        database.check_health(host, *now)
+                    }
+                    _ => system.check_health(work),
+                };
                 let hangs =
                     result.as_ref().is_err_and(|failure| failure.kind == FailureKind::TimedOut);
                 let time = if hangs { check.timeout } else { chance.at_most(CHECK_TIME_MAX) };

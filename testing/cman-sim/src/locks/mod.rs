@@ -12,6 +12,7 @@
 //! | `defects` | the parts of a machine that stay broken |
 //! | `data` | wrong disks, and units that a boot would start (INV-DATA) |
 //! | `drbd` | a disk that DRBD mirrors between two machines |
+//! | `postgresql` | a database with a standby on a second machine |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `copy_requests` | its requests for a service with a copy of its data on two machines |
@@ -26,6 +27,7 @@ pub(crate) mod defects;
 pub(crate) mod drbd;
 mod job;
 mod keeper;
+pub(crate) mod postgresql;
 mod process;
 mod replacement;
 pub(crate) mod steps;
@@ -35,7 +37,7 @@ use cman_config::{ServiceAddress, Step};
 use cman_diagnosis::overlaps::OverlapLog;
 use cman_node::{Command, Session};
 use cman_replicated::{LockOutcome, locks::StopTime};
-use cman_service::{Plan, Work};
+use cman_service::{Plan, Work, postgresql::Task};
 use cman_types::{
     Epoch, Instant, MemberId, Prng,
     lock::{LockKind, LockName, STOP_TIME},
@@ -54,6 +56,7 @@ use data::Data;
 use drbd::Mirror;
 use job::Job;
 use keeper::Keeper;
+use postgresql::Database;
 use process::Process;
 pub(crate) use replacement::Informant;
 use steps::Chain;
@@ -102,6 +105,7 @@ struct Surroundings<'a> {
     system: &'a mut System,
     machines: &'a mut Machines,
     mirror: Option<&'a mut Mirror>,
+    database: Option<&'a mut Database>,
     data: &'a mut Data,
     /// The time on its machine.
     now: Instant,
@@ -151,6 +155,8 @@ pub(crate) struct Keepers {
     hosts: Vec<Programs>,
     /// Present if the first two hosts have a DRBD resource.
     pub(crate) mirror: Option<Mirror>,
+    /// Present if the first two hosts have a replicated PostgreSQL.
+    pub(crate) database: Option<Database>,
     pub(crate) data: Data,
     /// The fencing token and the host of the last start of each piece of work.
     tokens: [(u64, usize); RESOURCES],
@@ -196,6 +202,7 @@ impl Keepers {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
             hosts: (0..world.hosts.len()).map(programs).collect(),
             mirror: None,
+            database: None,
             data: Data::new(world),
             tokens: [(0, 0); RESOURCES],
             machines_due: 0,
@@ -240,6 +247,11 @@ impl Keepers {
     /// Whether a client would get an answer from a service that runs on this host.
     pub(crate) fn serves_clients(&self, host: usize, work: &Work) -> bool {
         self.hosts[host].system.answers(work)
+    }
+
+    /// What the keeper of a host is doing to its PostgreSQL.
+    pub(crate) fn database_task(&self, host: usize) -> Option<Task> {
+        self.hosts[host].keeper.database_task()
     }
 
     /// Whether a systemd hangs, or a unit cannot be started or stopped.
@@ -344,10 +356,16 @@ impl Keepers {
             if let Some(mirror) = &mut self.mirror {
                 mirror.cut_power(host);
             }
+            if let Some(database) = &mut self.database {
+                database.cut_power(host);
+            }
         }
         if let Some(mirror) = &mut self.mirror {
             let systems = self.hosts.iter_mut().map(|programs| &mut programs.system);
             mirror.advance(world, &self.machines, systems, &mut self.chance);
+        }
+        if let Some(database) = &mut self.database {
+            database.advance(world, &self.machines, &mut self.chance);
         }
 
         for host in 0..self.hosts.len() {
@@ -391,10 +409,20 @@ impl Keepers {
         system.advance(now, chance);
 
         let mirror = self.mirror.as_mut().filter(|mirror| mirror.hosts().contains(&host));
+        let database = self.database.as_mut().filter(|database| database.hosts().contains(&host));
         let machines = &mut self.machines;
         let data = &mut self.data;
-        let mut around =
-            Surroundings { world, system, machines, mirror, data, now, chance, begun: Vec::new() };
+        let mut around = Surroundings {
+            world,
+            system,
+            machines,
+            mirror,
+            database,
+            data,
+            now,
+            chance,
+            begun: Vec::new(),
+        };
         keeper.run(&mut around);
         for job in jobs {
             job.run(&mut around);

@@ -15,7 +15,9 @@ mod half_broken;
 mod misleading;
 mod no_harm;
 mod pauses;
+mod postgresql;
 mod reporting;
+mod stopped_clocks;
 mod tolerance;
 mod two_faults;
 
@@ -78,6 +80,8 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(pauses::all())
         .chain(reporting::all())
         .chain(drbd::all())
+        .chain(postgresql::all())
+        .chain(stopped_clocks::all())
         .chain(tolerance::all())
         .chain(two_faults::all())
         .collect()

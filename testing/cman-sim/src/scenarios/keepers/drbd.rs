@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use super::{deployed, half_broken};
 use crate::{
-    deployment::{half_broken::Fault, layout::Layout, replication::Sequel},
+    deployment::{copies::Sequel, half_broken::Fault, layout::Layout},
     scenarios::Scenario,
 };
 
