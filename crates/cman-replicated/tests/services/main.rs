@@ -13,4 +13,5 @@ mod locks;
 mod ports;
 mod ports_random;
 mod random;
+mod seizures;
 mod sync;
