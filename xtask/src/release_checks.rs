@@ -52,6 +52,7 @@ impl Part {
                 "cargo xtask sim run --only services --seeds 2000 --keep-going",
                 "cargo xtask sim run --only disk-witness --seeds 1000 --keep-going",
                 "cargo xtask sim run --only drbd --seeds 500 --keep-going",
+                "cargo xtask sim run --only postgresql --seeds 1000 --keep-going",
                 "cargo xtask sim scale --nodes 100,1000",
                 "cargo xtask sim scenario thousand-nodes-lose-100",
                 "cargo xtask sim scenario thousand-nodes-heal-500-500",
