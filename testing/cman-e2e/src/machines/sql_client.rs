@@ -161,7 +161,7 @@ impl SqlSession {
     }
 
     /// Runs a statement whose result has at most one column, and returns its rows. When this
-    /// returns, the statement has been committed.
+    /// returns, the statement has been committed. A warning counts as a failure.
     pub fn query(&mut self, statement: &str) -> Result<Vec<String>> {
         self.exchange(&message(b"Q", format!("{statement}\0").as_bytes())?)
     }
@@ -190,6 +190,10 @@ impl SqlSession {
                     "the server reports: {}",
                     String::from_utf8_lossy(&body).replace('\0', " ")
                 ),
+                // PostgreSQL only warns if it has stopped waiting for the standby during a commit.
+                b'N' if body.split(|byte| *byte == 0).any(|field| field == b"VWARNING") => {
+                    bail!("the server warns: {}", String::from_utf8_lossy(&body).replace('\0', " "))
+                }
                 _ => {}
             }
         }
