@@ -2,10 +2,15 @@
 //! the outside. The trial itself is [`cman_e2e::trial`]. This module provides its machines: those
 //! of a file, virtual machines, or containers.
 
-use crate::{dist, interrupt::Interrupt, machines, packages, releases, repository, vm};
+use crate::{
+    dist,
+    interrupt::Interrupt,
+    machines, packages, releases, repository,
+    vm::{self, trial::Equipment},
+};
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
-use cman_e2e::trial::{Containers, Shape, SshMachines, Trial};
+use cman_e2e::trial::{Commits, Containers, Shape, SshMachines, Storage, Trial};
 use std::{
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
@@ -25,7 +30,7 @@ pub(crate) struct Options {
     clusters: Vec<Cluster>,
     /// Instead, use the machines that this file names. THIS DESTROYS DATA THERE
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["clusters", "control", "bare", "no_upgrade"])]
+    #[arg(conflicts_with_all = ["clusters", "bare", "no_upgrade"])]
     machines: Option<PathBuf>,
     /// With --machines: do not ask before destroying data
     #[arg(long, requires = "machines")]
@@ -45,12 +50,12 @@ pub(crate) struct Options {
     /// Write the report to this directory [default: target/trial/NAME-SEED]
     #[arg(long, value_name = "DIRECTORY")]
     output: Option<PathBuf>,
-    /// In containers: do not begin with the upgrade from the last release
+    /// In containers with a shared disk: do not begin with the upgrade from the last release
     #[arg(long)]
     no_upgrade: bool,
-    /// In virtual machines: weaken the cluster, to see that the trial detects the consequences
+    /// Weaken the cluster, to see that the trial detects the consequences
     #[arg(long, value_name = "WEAKNESS")]
-    control: Option<vm::trial::Control>,
+    control: Option<Control>,
     /// In virtual machines: only boot them, so that you can run the trial by hand
     #[arg(long)]
     bare: bool,
@@ -69,6 +74,30 @@ enum Cluster {
     Hypervisor,
     /// Two virtual machines with iSCSI and multipath, which are fenced by SCSI reservations
     San,
+    /// Two containers with a copy of the data each, no fencing, and a witness in a bucket of MinIO
+    Copies,
+    /// The same, with a third container that only votes in place of the witness
+    CopiesThree,
+    /// Two virtual machines with a copy of the data each, no fencing, and a witness in such a bucket
+    CopiesVm,
+}
+
+/// What a [`Cluster`] is made of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Platform {
+    Containers(Shape, Storage),
+    Guests(Equipment),
+}
+
+/// A deliberate weakness in the set-up, which shows that the trial detects lost data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Control {
+    /// In virtual machines with a shared disk: PostgreSQL has `fsync=off`; a power cut loses rows
+    NoFsync,
+    /// In `hypervisor`: fencing takes a minute; a package that does not wait for it gives two writers
+    SlowFencing,
+    /// With copies: commits do not wait for the standby; a power cut of the primary loses rows
+    Asynchronous,
 }
 
 /// Runs the trials, and prints where their reports are.
@@ -80,49 +109,39 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         options.output.is_none() || options.clusters.len() == 1,
         "--output needs a single cluster"
     );
-    let has_containers = options.clusters.iter().any(|cluster| cluster.shape().is_some());
-    ensure!(
-        !has_containers || options.control.is_none() && !options.bare,
-        "--control and --bare are for virtual machines"
-    );
-
-    ensure!(
-        !options.clusters.contains(&Cluster::Bucket) || packages::installed("minio"),
-        "the bucket needs the program minio, such as that of minio-server in conda-forge"
-    );
+    let clusters = || options.clusters.iter().copied();
+    for cluster in clusters() {
+        options.check_suits(cluster)?;
+    }
 
     // Everything that the clusters share is prepared first.
     let mut base = PathBuf::new();
-    let mut release = None;
-    if has_containers {
+    if clusters().any(Cluster::has_containers) {
         machines::ensure()?;
         base = machines::base(&[])?;
-        release = (!options.no_upgrade).then(|| releases::last()?.package()).transpose()?;
     }
-    if options.clusters.iter().any(|cluster| cluster.shape().is_none()) {
+    if !clusters().all(Cluster::has_containers) {
         vm::trial::prepare()?;
+    }
+    let mut release = None;
+    if clusters().any(|cluster| options.begins_with_upgrade(cluster)) {
+        release = Some(releases::last()?.package()?);
     }
     let package = options.package()?;
     let interrupt = Interrupt::catch()?;
 
     let run_one = |cluster: Cluster| {
-        let title = format!("{cluster:?}").to_lowercase();
+        let title = cluster.name();
         let output = options.output(&title);
         let trial = options.trial(&title, &package, &output);
-        let outcome = match cluster.shape() {
-            Some(shape) => run_in_containers(
-                Trial { release: release.as_deref(), ..trial },
-                shape,
-                &base,
-                &interrupt,
-            ),
-            None => {
-                let fencing = if cluster == Cluster::San {
-                    vm::trial::Fencing::San
-                } else {
-                    vm::trial::Fencing::Hypervisor
-                };
-                vm::trial::run(&trial, fencing, options.control, options.bare, &interrupt)
+        let outcome = match cluster.platform() {
+            Platform::Containers(shape, storage) => {
+                let release =
+                    if options.begins_with_upgrade(cluster) { release.as_deref() } else { None };
+                run_in_containers(Trial { release, ..trial }, shape, storage, &base, &interrupt)
+            }
+            Platform::Guests(equipment) => {
+                vm::trial::run(&trial, equipment, options.control, options.bare, &interrupt)
             }
         };
         // The result is printed at once, because the other trials go on.
@@ -148,14 +167,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn run_in_containers(
     trial: Trial<'_>,
     shape: Shape,
+    storage: Storage,
     base: &Path,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let containers = Containers::boot(shape, base, CONTAINER_ALLOWANCE)?;
+    let containers = Containers::boot(shape, storage, base, CONTAINER_ALLOWANCE)?;
     containers.as_client(|| trial.run(&containers, interrupt, |_| Ok(())))
 }
 
 fn run_on_own_machines(options: &Options, file: &Path) -> Result<()> {
+    ensure!(
+        matches!(options.control, None | Some(Control::Asynchronous)),
+        "with --machines, the only --control is asynchronous"
+    );
     let machines = SshMachines::read(file)?;
     let package = options.package()?;
     let title = file.file_stem().unwrap_or_default().to_string_lossy();
@@ -191,18 +215,64 @@ fn ask(warning: &str, interrupt: &Interrupt) -> Result<()> {
 }
 
 impl Cluster {
-    /// `None` for virtual machines.
-    const fn shape(self) -> Option<Shape> {
+    fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    const fn platform(self) -> Platform {
         match self {
-            Self::Three => Some(Shape::Three),
-            Self::Bucket => Some(Shape::Bucket),
-            Self::Disk => Some(Shape::Disk),
-            Self::Hypervisor | Self::San => None,
+            Self::Three => Platform::Containers(Shape::Three, Storage::SharedDisk),
+            Self::Bucket => Platform::Containers(Shape::Bucket, Storage::SharedDisk),
+            Self::Disk => Platform::Containers(Shape::Disk, Storage::SharedDisk),
+            Self::Copies => Platform::Containers(Shape::Bucket, Storage::Copies),
+            Self::CopiesThree => Platform::Containers(Shape::Three, Storage::Copies),
+            Self::Hypervisor => Platform::Guests(Equipment::SharedDisk),
+            Self::San => Platform::Guests(Equipment::San),
+            Self::CopiesVm => Platform::Guests(Equipment::OwnDisks),
+        }
+    }
+
+    const fn has_containers(self) -> bool {
+        matches!(self.platform(), Platform::Containers(..))
+    }
+}
+
+impl Control {
+    const fn suits(self, cluster: Cluster) -> bool {
+        match self {
+            Self::NoFsync => matches!(cluster, Cluster::Hypervisor | Cluster::San),
+            Self::SlowFencing => matches!(cluster, Cluster::Hypervisor),
+            Self::Asynchronous => {
+                matches!(cluster, Cluster::Copies | Cluster::CopiesThree | Cluster::CopiesVm)
+            }
         }
     }
 }
 
 impl Options {
+    /// Fails if a cluster cannot run with these options, or on this machine.
+    fn check_suits(&self, cluster: Cluster) -> Result<()> {
+        let name = cluster.name();
+        ensure!(!(self.bare && cluster.has_containers()), "--bare is for virtual machines");
+        ensure!(
+            self.control.is_none_or(|control| control.suits(cluster)),
+            "this --control does not apply to {name}; --help says to which clusters it does"
+        );
+        let has_bucket = matches!(cluster, Cluster::Bucket | Cluster::Copies | Cluster::CopiesVm);
+        ensure!(
+            !has_bucket || packages::installed("minio"),
+            "the bucket of {name} needs the program minio, such as that of minio-server in \
+             conda-forge"
+        );
+        Ok(())
+    }
+
+    /// The last release cannot replicate PostgreSQL, so no cluster with copies begins with it.
+    const fn begins_with_upgrade(&self, cluster: Cluster) -> bool {
+        !self.no_upgrade
+            && matches!(cluster.platform(), Platform::Containers(_, Storage::SharedDisk))
+    }
+
     fn package(&self) -> Result<PathBuf> {
         self.package.clone().map_or_else(|| machines::package(&dist::RELEASE), Ok)
     }
@@ -215,6 +285,19 @@ impl Options {
 
     fn trial<'a>(&'a self, title: &'a str, package: &'a Path, output: &'a Path) -> Trial<'a> {
         let length = Duration::from_secs(60 * self.minutes);
-        Trial { title, seed: self.seed, length, only: &self.only, package, release: None, output }
+        let commits = match self.control {
+            Some(Control::Asynchronous) => Commits::Asynchronous,
+            Some(Control::NoFsync | Control::SlowFencing) | None => Commits::Synchronous,
+        };
+        Trial {
+            title,
+            seed: self.seed,
+            length,
+            only: &self.only,
+            package,
+            release: None,
+            commits,
+            output,
+        }
     }
 }

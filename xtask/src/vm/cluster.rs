@@ -9,7 +9,7 @@ use super::guides::PATIENT_READER;
 use super::{
     agent::Finished,
     guest::{Guest, NETWORKS, Report, text},
-    image::{Image, Storage},
+    image::Image,
     patience::Patience,
     power::Power,
 };
@@ -132,10 +132,6 @@ impl<'a> Cluster<'a> {
     pub(super) fn switch_on(&mut self, number: usize) -> Result<()> {
         let guest = self.guests.get_mut(number - 1).context("no such guest")?;
         guest.start(&self.lab, &self.image)
-    }
-
-    pub(super) const fn storage(&self) -> Storage {
-        self.image.storage
     }
 
     /// Whether the QEMU of a guest is running. It ends when the guest is reset, too.

@@ -123,6 +123,11 @@ impl Guest {
         Ok(fs::File::create(self.directory.join("local"))?.set_len(LOCAL_BYTES)?)
     }
 
+    /// Gives its local disk another size. The disk must not be in use.
+    pub(super) fn resize_local_disk(&self, bytes: u64) -> Result<()> {
+        Ok(fs::File::options().write(true).open(self.directory.join("local"))?.set_len(bytes)?)
+    }
+
     fn local_drive(&self) -> Result<String> {
         let file = text(&self.directory.join("local"))?;
         Ok(format!("file={file},id=local,if=none,format=raw,cache=unsafe"))
@@ -223,6 +228,11 @@ impl Guest {
     /// Limits the throughput of its first shared disk. 0 means no limit.
     pub(super) fn limit_shared_disk(&self, bytes_per_second: u64) -> Result<()> {
         self.tell_monitor(&[format!("block_set_io_throttle disk1 {bytes_per_second} 0 0 0 0 0")])
+    }
+
+    /// The same for its local disk.
+    pub(super) fn limit_local_disk(&self, bytes_per_second: u64) -> Result<()> {
+        self.tell_monitor(&[format!("block_set_io_throttle local {bytes_per_second} 0 0 0 0 0")])
     }
 
     /// Pauses the guest as a hypervisor does. Unlike SIGSTOP for QEMU, this also stops its clock

@@ -1,25 +1,28 @@
-//! The faults and the commands of a trial, and what each may cost when it comes alone.
+//! The faults and the commands of a trial.
 //!
-//! The *holder* is the machine that runs the database when an episode begins, and the others are
-//! *standbys*. The *takeover* is the time after which cman promises that a silent node is fenced.
+//! The *holder* is the machine that serves the clients when an episode begins. The *takeover* is the
+//! time after which cman promises that another machine may replace a silent one.
 
-use super::testbed::{Operation, Settings};
+use super::{
+    storage::Storage,
+    testbed::{Operation, Settings},
+};
 use std::{fmt, time::Duration};
 
-/// The outages that the manual promises for a holder that is broken only in part: if it gets
-/// errors, if its disk hangs, and if its database hangs and does not stop.
-const OUTAGE_AFTER_ERRORS: Duration = Duration::from_secs(45);
-const OUTAGE_AFTER_HANG: Duration = Duration::from_secs(120);
-const OUTAGE_AFTER_ENDLESS_STOP: Duration = Duration::from_secs(150);
-
 /// A short interruption is within the default tolerance, and too short to trigger the watchdog.
-const SHORT: Duration = Duration::from_secs(3);
+pub(super) const SHORT: Duration = Duration::from_secs(3);
 /// This is longer than the failed checks after which a service would be moved, and shorter than the
 /// storage timeout.
 const STRAIN: Duration = Duration::from_secs(25);
 /// This is longer than the storage timeout, and than the limit of a failed stop.
 const BEYOND_STORAGE_TIMEOUT: Duration = Duration::from_secs(70);
 const MINUTES: Duration = Duration::from_secs(150);
+
+/// For how long the standby gets nothing before [`Action::PowerCutWithLag`] cuts the power. The
+/// primary must not have begun to go on alone by then.
+pub(super) fn lag(settings: &Settings) -> Duration {
+    settings.tolerance / 5
+}
 
 /// The processes that an action freezes or kills.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,13 +53,17 @@ impl Program {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     PowerCut,
+    /// Both machines with a copy lose their power at once, together with the one that is hit.
+    Blackout,
+    /// The primary stops sending its log to the standby, and loses its power a moment later.
+    PowerCutWithLag,
     /// The machine is paused for up to minutes.
     LongPause,
     /// A firewall separates the machine from the other nodes. The client still reaches it.
     CutOff,
     /// The machine has no carrier, but its disks may still work.
     CablePulled,
-    /// The machine's path to the shared disks answers with errors.
+    /// The machine's path to the disk of the database answers with errors.
     DiskFails,
     DiskHangs,
     /// The witness hangs for all machines.
@@ -94,24 +101,6 @@ pub(super) enum Action {
     Replacement,
 }
 
-/// What an action may cost.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Limits {
-    /// The outage, without the stop and the start of the database.
-    pub(super) outage: Duration,
-    pub(super) reboots: Reboots,
-}
-
-/// The machines that may be reset, switched off or rebooted.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Reboots {
-    #[default]
-    None,
-    /// The machine that the action hits.
-    Target,
-    Any,
-}
-
 impl Action {
     /// All actions that make sense in this cluster.
     pub(super) fn all(settings: &Settings) -> Vec<Self> {
@@ -129,6 +118,10 @@ impl Action {
             Self::Replacement,
         ]);
 
+        if settings.storage == Storage::Copies {
+            all.extend([Self::Blackout, Self::PowerCutWithLag]);
+        }
+
         let mut programs =
             vec![Program::Daemon, Program::Keeper, Program::Guard, Program::Database];
         if settings.names.len() == 2 {
@@ -144,7 +137,9 @@ impl Action {
     /// The operation from the outside that causes this fault. The others are caused by scripts.
     pub(super) const fn operation(self) -> Option<Operation> {
         match self {
-            Self::PowerCut | Self::Replacement => Some(Operation::PowerOff),
+            Self::PowerCut | Self::Blackout | Self::PowerCutWithLag | Self::Replacement => {
+                Some(Operation::PowerOff)
+            }
             Self::LongPause | Self::ShortPause => Some(Operation::Pause),
             Self::CablePulled | Self::SwitchInterrupted | Self::PortInterrupted => {
                 Some(Operation::Unplug)
@@ -180,15 +175,37 @@ impl Action {
     }
 
     /// Whether it has an effect only on the holder.
-    pub(super) const fn needs_holder(self) -> bool {
-        self.is_harmless()
-            || matches!(
-                self,
-                Self::Hang
-                    | Self::EndlessStop
-                    | Self::Freeze(Program::Database)
-                    | Self::Kill(Program::Database)
-            )
+    pub(super) const fn needs_holder(self, storage: Storage) -> bool {
+        match storage {
+            Storage::SharedDisk => {
+                self.is_harmless()
+                    || matches!(
+                        self,
+                        Self::Hang
+                            | Self::EndlessStop
+                            | Self::Freeze(Program::Database)
+                            | Self::Kill(Program::Database)
+                    )
+            }
+            // The standby runs PostgreSQL too, and each commit depends on it.
+            Storage::Copies => matches!(self, Self::Rush | Self::PowerCutWithLag),
+        }
+    }
+
+    /// Whether it has no effect on a machine that only votes.
+    pub(super) const fn needs_database(self) -> bool {
+        matches!(
+            self,
+            Self::PowerCutWithLag
+                | Self::DiskFails
+                | Self::DiskHangs
+                | Self::EndlessStop
+                | Self::Freeze(Program::Database)
+                | Self::Kill(Program::Database)
+                | Self::Backup
+                | Self::DataFull
+                | Self::Drain
+        )
     }
 
     /// Whether a single server would sit this out, so that an open session must survive it.
@@ -224,11 +241,16 @@ impl Action {
         !self.is_command() && !self.is_harmless()
     }
 
-    /// Whether other actions may run at the same time. The first two exceptions are faults of the
-    /// file system, which the trial could not repair once the disk has been unmounted or its
-    /// machine is gone. The third needs a cluster that accepts a new member.
-    pub(super) const fn may_overlap(self) -> bool {
-        !matches!(self, Self::Backup | Self::DataFull | Self::Replacement)
+    /// Whether other actions may run at the same time.
+    pub(super) const fn may_overlap(self, storage: Storage) -> bool {
+        match self {
+            // Nobody could thaw the file system once it has been unmounted, or its container has
+            // ended. A replacement needs a cluster that accepts a new member.
+            Self::Backup | Self::Replacement => false,
+            // A shared disk may have left the machine that is to remove the filler.
+            Self::DataFull => matches!(storage, Storage::Copies),
+            _ => true,
+        }
     }
 
     pub(super) const fn is_command(self) -> bool {
@@ -242,72 +264,6 @@ impl Action {
                 | Self::Replacement
         )
     }
-
-    /// What the action may cost when it comes alone, and lasts for `length`.
-    pub(super) fn limits(
-        self,
-        hits_holder: bool,
-        length: Duration,
-        takeover: Duration,
-        settings: &Settings,
-    ) -> Limits {
-        let loss_of_node = |outage| Limits {
-            outage: if hits_holder { outage } else { Duration::ZERO },
-            reboots: Reboots::Target,
-        };
-        // A standby gains nothing by leaving, so only the holder may be reset.
-        let partial_failure =
-            |outage| if hits_holder { loss_of_node(outage) } else { Limits::default() };
-        // The manual's times for partial failures hold for the default tolerance.
-        let slower = 2 * settings.tolerance.saturating_sub(super::testbed::DEFAULT_TOLERANCE);
-        // A new cluster's watchdog has a timeout of one second more than the tolerance.
-        let watchdog_timeout = settings.tolerance + Duration::from_secs(1);
-
-        match self {
-            Self::DiskFails => partial_failure(OUTAGE_AFTER_ERRORS + slower),
-            Self::DiskHangs => partial_failure(OUTAGE_AFTER_HANG + slower),
-            Self::EndlessStop => partial_failure(OUTAGE_AFTER_ENDLESS_STOP + slower),
-            // A node that cannot store its state leaves when the others have to wait for it.
-            Self::StateUnwritable => loss_of_node(OUTAGE_AFTER_ERRORS + slower),
-
-            // The client waits for as long as these last, but nothing may be restarted.
-            Self::Backup | Self::DataFull | Self::Rush | Self::Freeze(Program::Database) => {
-                Limits { outage: length, reboots: Reboots::None }
-            }
-            Self::SwitchInterrupted | Self::PortInterrupted | Self::ShortPause => {
-                Limits { outage: SHORT, reboots: Reboots::None }
-            }
-
-            Self::Kill(Program::Database | Program::Witness) | Self::Freeze(Program::Witness) => {
-                Limits::default()
-            }
-            // Either node of a pair may win.
-            Self::CutOff if settings.names.len() == 2 => {
-                Limits { outage: takeover, reboots: Reboots::Any }
-            }
-            // The others begin to wait only when the reset has silenced the node.
-            Self::Freeze(Program::Guard) | Self::Kill(Program::Guard) => {
-                loss_of_node(watchdog_timeout + takeover)
-            }
-            Self::PowerCut
-            | Self::LongPause
-            | Self::CutOff
-            | Self::CablePulled
-            | Self::Replacement
-            | Self::Hang
-            | Self::Freeze(_)
-            | Self::Kill(_) => loss_of_node(takeover),
-
-            Self::Reboot => loss_of_node(Duration::ZERO),
-            Self::WitnessAway
-            | Self::WitnessHangs
-            | Self::StateFull
-            | Self::Move
-            | Self::Drain
-            | Self::Maintenance
-            | Self::KeyRotation => Limits::default(),
-        }
-    }
 }
 
 impl fmt::Display for Action {
@@ -320,6 +276,8 @@ impl fmt::Display for Action {
             Self::Freeze(program) => return write!(out, "{} frozen", name(program)),
             Self::Kill(program) => return write!(out, "{} killed", name(program)),
             Self::PowerCut => "power cut",
+            Self::Blackout => "power cut of both",
+            Self::PowerCutWithLag => "power cut with a lagging standby",
             Self::LongPause => "long pause",
             Self::CutOff => "cut off",
             Self::CablePulled => "cable pulled",

@@ -2,13 +2,17 @@
 //!
 //! It keeps inserting numbered rows through the address of the service, and records each one that
 //! the database has acknowledged. When its connection fails or an answer is late, it connects anew.
+//!
+//! With two copies, each of their machines also has a *direct* client. It connects to the machine's
+//! own address, and writes whenever that server takes itself for the primary. So it tests what the
+//! address of the service would hide: that a former primary acknowledges nothing.
 
 use super::testbed::Settings;
 use crate::machines::sql_client::SqlSession;
 use anyhow::{Context, Result};
 use std::{
     collections::BTreeSet,
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     ops::Range,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -24,6 +28,9 @@ const PORT: u16 = 5432;
 /// client does not overload a slow machine.
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// Each client takes the numbers of its rows from a range of this size.
+const NUMBERS_PER_CLIENT: u64 = 1_000_000_000;
 
 /// The time limit of the judge's own queries.
 const QUERY_MAX: Duration = Duration::from_secs(120);
@@ -42,9 +49,21 @@ pub(super) struct Row {
     pub(super) server: Arc<str>,
 }
 
+/// What a client's commits wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Commits {
+    /// For all that the server is configured to wait for.
+    Synchronous,
+    /// Only for the disk of the primary. A failover then loses rows, which the judge must notice.
+    Asynchronous,
+}
+
 #[derive(Debug)]
 pub(super) struct Client {
     address: SocketAddr,
+    /// The machine of a direct client.
+    machine: Option<usize>,
+    commits: Commits,
     /// The allowance shows how slow the machines are, so all timeouts are fractions of it.
     allowance: Duration,
     rows: Mutex<Vec<Row>>,
@@ -52,12 +71,29 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(settings: &Settings) -> Self {
+    /// The client that uses the address of the service.
+    pub(super) fn new(settings: &Settings, commits: Commits) -> Self {
         Self {
             address: (settings.address, PORT).into(),
+            machine: None,
+            commits,
             allowance: settings.allowance,
             rows: Mutex::default(),
             is_stopped: AtomicBool::new(false),
+        }
+    }
+
+    /// The direct client of the machine that has this address.
+    pub(super) fn direct(
+        settings: &Settings,
+        commits: Commits,
+        machine: usize,
+        address: Ipv4Addr,
+    ) -> Self {
+        Self {
+            address: (address, PORT).into(),
+            machine: Some(machine),
+            ..Self::new(settings, commits)
         }
     }
 
@@ -68,11 +104,17 @@ impl Client {
 
     /// Writes rows until [`Self::stop`] is called. The table must exist.
     pub(super) fn write(&self) {
-        let mut numbers = 1..;
+        let range = self.machine.unwrap_or_default() as u64;
+        let mut numbers = range * NUMBERS_PER_CLIENT + 1..;
         while !self.is_stopped.load(Ordering::Relaxed) {
             let _has_failed = self.write_in_one_session(&mut numbers);
-            sleep(PAUSE_MIN);
+            sleep(self.pause_min());
         }
+    }
+
+    /// No outage is measured by a direct client, so it can spare the machines.
+    const fn pause_min(&self) -> Duration {
+        if self.machine.is_some() { PAUSE_MAX } else { PAUSE_MIN }
     }
 
     pub(super) fn stop(&self) {
@@ -87,6 +129,16 @@ impl Client {
         let mut session =
             SqlSession::connect(self.address, self.allowance / 60, self.allowance / 2)?;
         let server: Arc<str> = session.query(SERVER_NAME)?.concat().into();
+        if self.commits == Commits::Asynchronous {
+            session.query("SET synchronous_commit = local")?;
+        }
+        // A promotion leaves the session open, and a demotion ends it.
+        while self.machine.is_some() && session.query("SELECT pg_is_in_recovery()")? == ["t"] {
+            if self.is_stopped.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            sleep(PAUSE_MAX);
+        }
 
         while !self.is_stopped.load(Ordering::Relaxed) {
             let number = numbers.next().context("no number is left")?;
@@ -98,7 +150,7 @@ impl Client {
                 acknowledged: Instant::now(),
                 server: Arc::clone(&server),
             });
-            sleep((4 * sent.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX));
+            sleep((4 * sent.elapsed()).clamp(self.pause_min(), PAUSE_MAX));
         }
         Ok(())
     }
@@ -133,13 +185,9 @@ impl Client {
         self.rows().last().map(|row| row.acknowledged.elapsed()).unwrap_or_default()
     }
 
-    /// Asks the database for its rows, and returns the acknowledged ones that it lacks.
-    pub(super) fn lost_rows(&self) -> Result<Vec<u64>> {
-        let mut acknowledged: Vec<_> = self.rows().iter().map(|row| row.number).collect();
+    /// Asks the database for the numbers of its rows.
+    pub(super) fn stored_rows(&self) -> Result<BTreeSet<u64>> {
         let stored = self.open_session()?.query("SELECT number FROM numbers")?;
-        let stored: BTreeSet<u64> =
-            stored.iter().map(|number| number.parse()).collect::<Result<_, _>>()?;
-        acknowledged.retain(|number| !stored.contains(number));
-        Ok(acknowledged)
+        Ok(stored.iter().map(|number| number.parse()).collect::<Result<_, _>>()?)
     }
 }

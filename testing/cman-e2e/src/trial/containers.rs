@@ -1,15 +1,20 @@
 //! Containers as the machines of a trial. They boot within seconds, but share one kernel.
 //!
-//! Each has a simulated watchdog, its own path to the shared disks, and a small disk for its state.
+//! Each has its own path to the disk of the database, and a small disk for its state. With a shared
+//! disk, it also has a simulated watchdog and a power switch.
+//!
 //! A further container is the machine of the client, and has the bucket if the witness needs one.
 
-use super::testbed::{DEFAULT_TOLERANCE, Operation, Settings, Testbed};
+use super::{
+    storage::Storage,
+    testbed::{DEFAULT_TOLERANCE, Operation, Settings, Testbed},
+};
 use crate::{
     lab::Lab,
     machines::{
         Machines,
         database::ADDRESS,
-        disk_path::{PathState, WITNESS_URL},
+        disk_path::{DiskPath, PathState, WITNESS_URL},
         hardware::Hardware,
         shared_disk::SharedDisk,
     },
@@ -28,13 +33,19 @@ use std::{
     time::Duration,
 };
 
-const DISK_BYTES: u64 = 512 << 20;
+const SHARED_DISK_BYTES: u64 = 512 << 20;
+/// A copy keeps 1 GB of log for its partner, and a repair needs room for a second copy.
+pub const COPY_DISK_BYTES: u64 = 4 << 30;
+
+/// The link to a container's own disk. In a container, systemd ignores the lines of `/etc/fstab`
+/// that begin with `/dev`.
+const OWN_DISK: &str = "/own-disk";
 
 /// The power switches take as long as IPMI, and fail if the machine is still running. The takeover
 /// must then come no later than with the watchdog alone.
 const SLOW_SWITCH: &str = "sleep 5";
 
-/// What a cluster of containers consists of.
+/// Who votes in a cluster of containers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shape {
     /// Three nodes.
@@ -68,8 +79,8 @@ pub struct Containers {
 
 impl Containers {
     /// Boots containers from the file system `base`. For `allowance`, see [`Settings`].
-    pub fn boot(shape: Shape, base: &Path, allowance: Duration) -> Result<Self> {
-        let settings = settings(shape, allowance)?;
+    pub fn boot(shape: Shape, storage: Storage, base: &Path, allowance: Duration) -> Result<Self> {
+        let settings = settings(shape, storage, allowance)?;
         let servers: Vec<_> = (1..=settings.names.len()).collect();
         let client = servers.len() + 1;
 
@@ -79,13 +90,13 @@ impl Containers {
         machines.boot(&servers)?;
         fs::write(shared_file(&machines, "fence-device"), SLOW_SWITCH)?;
 
-        let image = machines.lab().directory().join("shared-disk");
-        File::create(&image)?.set_len(DISK_BYTES)?;
         let mut hardware = Vec::new();
         let mut state_disks = Vec::new();
         for &server in &servers {
             let mut parts = Hardware::new(&machines, server)?;
-            parts.data.attach(&machines, server, &image, "shared")?;
+            if settings.has_database(server) {
+                attach_data_disk(&machines, server, storage, &mut parts.data)?;
+            }
             if shape == Shape::Disk {
                 parts.witness.attach_witness(&machines, server)?;
             }
@@ -158,13 +169,18 @@ impl Containers {
     }
 }
 
-fn settings(shape: Shape, allowance: Duration) -> Result<Settings> {
+fn settings(shape: Shape, storage: Storage, allowance: Duration) -> Result<Settings> {
     let count = if shape == Shape::Three { 3 } else { 2 };
     let names: Vec<_> = (1..=count).map(Lab::name).collect();
-    let fencing = names
-        .iter()
-        .map(|name| format!("cman fence add {name} fence_mock plug={name}\n"))
-        .collect();
+    let add_switch = |name| format!("cman fence add {name} fence_mock plug={name}\n");
+    let (disk, watchdog, fencing) = match storage {
+        Storage::SharedDisk => (
+            "/dev/shared",
+            Some("simulated".to_owned()),
+            Some(names.iter().map(add_switch).collect()),
+        ),
+        Storage::Copies => (OWN_DISK, None, None),
+    };
     let witness = match shape {
         Shape::Three => None,
         Shape::Bucket => Some("s3://bucket/pair --credentials keys.txt --endpoint http://nas:9000"),
@@ -172,17 +188,45 @@ fn settings(shape: Shape, allowance: Duration) -> Result<Settings> {
     };
     Ok(Settings {
         names,
-        disk: "/dev/shared".to_owned(),
+        storage,
+        disk: disk.to_owned(),
         address: ADDRESS.parse()?,
         witness: witness.map(str::to_owned),
         witness_poll: None,
-        watchdog: Some("simulated".to_owned()),
-        fencing: Some(fencing),
+        watchdog,
+        fencing,
         fenced_machines_keep_running: false,
         tolerance: DEFAULT_TOLERANCE,
         service_options: None,
         allowance,
     })
+}
+
+/// Gives a server the disk for the database, behind this path.
+fn attach_data_disk(
+    machines: &Machines,
+    server: usize,
+    storage: Storage,
+    path: &mut DiskPath,
+) -> Result<()> {
+    let create_image = |name: &str, bytes| -> Result<PathBuf> {
+        let image = machines.lab().directory().join(name);
+        File::options().create(true).append(true).open(&image)?.set_len(bytes)?;
+        Ok(image)
+    };
+    match storage {
+        Storage::SharedDisk => path.attach(
+            machines,
+            server,
+            &create_image("shared-disk", SHARED_DISK_BYTES)?,
+            "shared",
+        ),
+        Storage::Copies => {
+            let image = create_image(&format!("own-disk{server}"), COPY_DISK_BYTES)?;
+            path.attach(machines, server, &image, "own")?;
+            machines.run(server, &format!("ln -s /dev/own {OWN_DISK}")).map(drop)
+        }
+    }
 }
 
 /// Gives a server its fence agent, the name of the bucket's host, and a disk for its state.
@@ -253,6 +297,9 @@ impl Testbed for Containers {
     }
 
     fn after_installation(&self, machine: usize) -> Result<()> {
-        self.hardware[machine - 1].watchdog.attach(&self.machines)
+        if self.settings.watchdog.is_some() {
+            self.hardware[machine - 1].watchdog.attach(&self.machines)?;
+        }
+        Ok(())
     }
 }

@@ -6,11 +6,13 @@
 //! and is an error only if the event came alone.
 
 use super::{
-    action::{Action, Program},
+    action::{self, Action, Program},
     client::Client,
-    plan::{Cue, Event},
+    plan::{Cue, Event, Role},
     repairs::{Repair, Repairs},
     servers::{Servers, WAIT_MAX, in_parallel},
+    setup::Setup,
+    storage::Storage,
     testbed::Operation,
 };
 use crate::machines::sql_client::SqlSession;
@@ -33,8 +35,8 @@ const FILL_STATE: &str = "cd /var/lib/cman
 
 /// PostgreSQL ends itself if it has no room for a checkpoint or a new file of its log. The first
 /// command makes sure that it needs neither for the next minutes.
-const FILL_DATA: &str = "cd /srv/db; mountpoint --quiet .
-    setpriv --reuid postgres psql -Xqc 'SELECT pg_switch_wal()' -c CHECKPOINT
+const FILL_DATA: &str = "setpriv --reuid postgres psql -Xq \
+        -c 'SELECT pg_switch_wal() WHERE NOT pg_is_in_recovery()' -c CHECKPOINT
     fallocate --length $(df --output=avail --block-size 1 . | tail -n 1) filler || true
     setpriv --reuid postgres cat /dev/zero >>filler || true";
 
@@ -49,6 +51,11 @@ const BLOCK_STOP: &str = r"mkdir -p /run/systemd/system/postgresql@.service.d
 const UNBLOCK_STOP: &str = "rm -f /run/systemd/system/postgresql@.service.d/endless.conf
     pkill -CONT -x postgres || true; pkill -xf 'sleep infinity' || true
     systemctl daemon-reload";
+
+/// Freezes the process that sends the log to the standby.
+const STALL_REPLICATION: &str = "pkill -STOP --uid postgres --full '^postgres: .*walsender'";
+const RESUME_REPLICATION: &str =
+    "pkill -CONT --uid postgres --full '^postgres: .*walsender' || true";
 
 /// Process 1 ignores SIGSTOP, so systemd is frozen through its control group.
 const HANG: &str = "echo 1 >/sys/fs/cgroup/init.scope/cgroup.freeze; pkill -STOP -x cmand";
@@ -79,6 +86,7 @@ struct Undo {
 pub(super) struct Episode<'a> {
     pub(super) servers: Servers<'a>,
     pub(super) repairs: &'a Repairs<'a>,
+    pub(super) setup: &'a Setup<'a>,
     pub(super) client: &'a Client,
     /// The machine that ran the database at the beginning.
     pub(super) holder: usize,
@@ -99,7 +107,7 @@ impl Episode<'_> {
     pub(super) fn describe(&self) -> String {
         let mut parts = Vec::new();
         for event in self.events {
-            let role = if event.offset == 0 { "holder" } else { "standby" };
+            let role = event.role(self.servers.settings().storage);
             let name = self.servers.name(self.machine_of(event));
             let cue = match event.cue {
                 _ if parts.is_empty() => String::new(),
@@ -118,7 +126,14 @@ impl Episode<'_> {
     }
 
     fn machine_of(&self, event: &Event) -> usize {
-        (self.holder - 1 + event.offset) % self.servers.all().count() + 1
+        let storage = self.servers.settings().storage;
+        let count = self.servers.all().count();
+        match event.role(storage) {
+            Role::Holder | Role::Standby => {
+                (self.holder - 1 + event.offset) % storage.database_machines(count) + 1
+            }
+            Role::Voter => count,
+        }
     }
 
     /// Carries out one event, and starts the next one at its cue.
@@ -197,12 +212,31 @@ impl Episode<'_> {
             servers.run_long(machine, &format!("cman --yes {arguments}")).map(drop)
         };
         let all: Vec<_> = servers.all().collect();
+        let settings = servers.settings();
+        let mount_point = settings.storage.mount_point();
+        // Without the test, a script could freeze or fill the root file system.
+        let on_data_disk = |script| format!("cd {mount_point}; mountpoint --quiet .\n{script}");
 
         match event.action {
             Action::Replacement => {
                 // The machine must not rejoin when it boots, because it is going to lose its state.
                 servers.run(machine, "systemctl disable cman; sync --file-system /etc")?;
                 self.operate(Operation::PowerOff, &[machine], undo)
+            }
+            Action::Blackout => {
+                let mut machines = all;
+                machines.retain(|each| settings.has_database(*each) || *each == machine);
+                self.operate(Operation::PowerOff, &machines, undo)
+            }
+            Action::PowerCutWithLag => {
+                self.script(event, machine, STALL_REPLICATION, RESUME_REPLICATION, undo)?;
+                servers.sleep(action::lag(settings))?;
+                self.operate(Operation::PowerOff, &[machine], undo)
+            }
+            Action::DiskFails if settings.storage == Storage::Copies => {
+                // cman does not mount this disk, so its file system stays dead until a reboot.
+                undo.repairs.push(self.repairs.register_reboot(machine)?);
+                self.operate(Operation::FailDisk, &[machine], undo)
             }
             Action::SwitchInterrupted => self.operate(Operation::Unplug, &all, undo),
             Action::WitnessAway => self.operate(Operation::HangWitness, &all, undo),
@@ -242,12 +276,12 @@ impl Episode<'_> {
             Action::Hang => self.script(event, machine, HANG, END_HANG, undo),
 
             Action::Backup => {
-                // Without the test, this could freeze the root file system.
-                let freeze = "cd /srv/db; mountpoint --quiet .; fsfreeze --freeze .";
-                self.script(event, machine, freeze, "fsfreeze --unfreeze /srv/db || true", undo)
+                let thaw = format!("fsfreeze --unfreeze {mount_point} || true");
+                self.script(event, machine, &on_data_disk("fsfreeze --freeze ."), &thaw, undo)
             }
             Action::DataFull => {
-                self.script(event, machine, FILL_DATA, "rm -f /srv/db/filler", undo)
+                let make_room = format!("rm -f {mount_point}/filler");
+                self.script(event, machine, &on_data_disk(FILL_DATA), &make_room, undo)
             }
             Action::Rush => self.rush(undo),
 
@@ -264,7 +298,7 @@ impl Episode<'_> {
                 undo.repairs.push(
                     self.repairs.register(Repair::Command("cman maintenance end".to_owned())),
                 );
-                let outage = 6 * servers.settings().tolerance.as_secs();
+                let outage = 6 * settings.tolerance.as_secs();
                 cman(machine, &format!("maintenance begin --outage {outage}s --for 20m"))?;
                 servers.others(machine).try_for_each(|other| self.cut_off(event, other, undo))
             }
@@ -374,10 +408,7 @@ END",
     fn join_as_new_machine(&self, machine: usize) -> Result<()> {
         let servers = self.servers;
         servers.retry(WAIT_MAX, || self.repairs.revive(machine))?;
-        servers.run_long(
-            machine,
-            "systemctl stop cman cman-guard; rm -rf /etc/cluster/* /var/lib/cman/*",
-        )?;
+        self.setup.make_new_machine(machine)?;
 
         // The survivor of a pair refuses this until the witness has recorded the loss.
         let other = machine % servers.all().count() + 1;

@@ -3,7 +3,7 @@
 //! It refuses machines and disks that may be in use. What an earlier trial has left is recognised
 //! by a name: its cluster, its file system and its partitions are called after [`OWN_NAME`].
 
-use super::{servers::Servers, testbed::Operation};
+use super::{servers::Servers, storage::Storage, testbed::Operation};
 use crate::machines::debian::Debian;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::net::{IpAddr, UdpSocket};
@@ -11,7 +11,7 @@ use std::net::{IpAddr, UdpSocket};
 /// The name of the cluster, and the label of the file system, that the trial creates.
 pub(super) const OWN_NAME: &str = "cman-trial";
 
-/// Prints what is on a machine, as lines of a name and a value.
+/// Prints what is on a machine, as lines of a name and a value. It needs the variable `own_name`.
 const SURVEY: &str = r#"echo user $(id -u)
 echo host $(uname -n)
 . /etc/os-release; echo release ${VERSION_CODENAME:-$ID}
@@ -26,7 +26,10 @@ for file in /var/lib/pacemaker/cib/cib.xml; do
 done
 grep -rhs '^ *data_directory' /etc/postgresql | grep -v '/var/lib/postgresql/\|/srv/db/' |
     sed 's/.*/foreign an instance of PostgreSQL outside its usual place/'
-echo databases $(ls -d /var/lib/postgresql/*/*/base/[0-9]* 2>/dev/null | wc -l)"#;
+if test "$(findmnt --noheadings --output LABEL /var/lib/postgresql)" = $own_name
+then echo databases 0
+else echo databases $(ls -d /var/lib/postgresql/*/*/base/[0-9]* 2>/dev/null | wc -l)
+fi"#;
 
 /// A new instance of PostgreSQL has the databases `postgres`, `template0` and `template1`.
 const INITIAL_DATABASES: usize = 3;
@@ -93,11 +96,14 @@ pub(super) fn inspect(servers: Servers<'_>) -> Result<Debian> {
 
     let releases = servers.on_all(|machine| {
         let name = servers.name(machine);
-        let survey = servers.run(machine, SURVEY).map_err(|error| {
+        let script = format!("own_name={OWN_NAME}\n{SURVEY}");
+        let survey = servers.run(machine, &script).map_err(|error| {
             anyhow!("cannot log in to {name} as root, without a password: {}", error.root_cause())
         })?;
         let release = check_machine(name, &survey)?;
-        check_disks(servers, machine)?;
+        if servers.settings().has_database(machine) {
+            check_disks(servers, machine)?;
+        }
         Ok(release)
     })?;
     ensure!(
@@ -105,6 +111,13 @@ pub(super) fn inspect(servers: Servers<'_>) -> Result<Debian> {
         "the machines have different releases of Debian"
     );
 
+    if servers.settings().storage == Storage::SharedDisk {
+        check_disk_is_shared(servers)?;
+    }
+    Ok(releases[0])
+}
+
+fn check_disk_is_shared(servers: Servers<'_>) -> Result<()> {
     let disk = &servers.settings().disk;
     let mut sizes =
         servers.on_all(|machine| servers.run(machine, &format!("blockdev --getsize64 {disk}")))?;
@@ -114,7 +127,7 @@ pub(super) fn inspect(servers: Servers<'_>) -> Result<Debian> {
         "{disk} has different sizes on the machines; name the shared disk by its link in \
          /dev/disk/by-id"
     );
-    Ok(releases[0])
+    Ok(())
 }
 
 /// The source address of this machine's packets to `destination`. Nothing is sent.
@@ -205,7 +218,9 @@ pub(super) fn warning(servers: Servers<'_>) -> String {
     let names = settings.names.join(", ");
     let disks: Vec<_> =
         [settings.disk.as_str()].into_iter().chain(settings.witness_disk()).collect();
-    let is_doomed = servers.testbed.offers(Operation::Pause) && settings.fencing.is_none();
+    let is_doomed = settings.storage == Storage::SharedDisk
+        && servers.testbed.offers(Operation::Pause)
+        && settings.fencing.is_none();
     let pauses = if is_doomed {
         "\nThe watchdog of a virtual machine does not count, so without `fencing`, expect the \
          trial to fail."

@@ -7,9 +7,10 @@
 //! | module | content |
 //! |---|---|
 //! | `testbed`, `ssh`, `containers` | the machines, and what can be done to them |
+//! | `storage` | whether they share a disk, or have copies of the data |
 //! | `servers`, `process` | running scripts on them |
 //! | `inspection`, `setup` | refusing machines that are in use; following the guide |
-//! | `action`, `plan` | the faults and their limits; the episodes that a seed chooses |
+//! | `action`, `limits`, `plan` | the faults and their limits; the episodes that a seed chooses |
 //! | `faults`, `repairs`, `recovery` | causing the faults, ending them, and waiting for the cluster |
 //! | `client`, `observer` | the evidence: acknowledged rows, and what runs where |
 //! | `judge` | whether the data was safe |
@@ -23,6 +24,7 @@ mod containers;
 mod faults;
 mod inspection;
 mod judge;
+mod limits;
 mod observer;
 mod plan;
 mod plot;
@@ -35,10 +37,13 @@ mod self_reports;
 mod servers;
 mod setup;
 mod ssh;
+mod storage;
 mod testbed;
 
-pub use containers::{Containers, Shape};
+pub use client::Commits;
+pub use containers::{COPY_DISK_BYTES, Containers, Shape};
 pub use ssh::SshMachines;
+pub use storage::Storage;
 pub use testbed::{Operation, Settings, Testbed};
 
 use crate::machines::sql_client::CREATE_TABLE;
@@ -76,6 +81,8 @@ pub struct Trial<'a> {
     pub package: &'a Path,
     /// The package of an earlier release, if the trial begins with the upgrade from it.
     pub release: Option<&'a Path>,
+    /// What the commits of the clients wait for.
+    pub commits: Commits,
     /// The directory for the report.
     pub output: &'a Path,
 }
@@ -91,6 +98,10 @@ impl Trial<'_> {
     ) -> Result<()> {
         let servers = Servers { testbed, interrupt };
         ensure!(self.package.is_file(), "the package {} does not exist", self.package.display());
+        ensure!(
+            self.commits == Commits::Synchronous || servers.settings().storage == Storage::Copies,
+            "asynchronous commits weaken only a cluster with copies"
+        );
         let debian = inspection::inspect(servers)?;
         let (actions, skipped) = self.choose_actions(servers)?;
         interrupt.check()?;
@@ -100,8 +111,10 @@ impl Trial<'_> {
             .with_context(|| format!("cannot create {}", self.output.display()))?;
         println!("{}: following the guide for PostgreSQL", self.title);
         servers.on_all(|machine| repairs::run_leftovers(servers, machine))?;
-        let takeover = Setup::new(servers, debian)?.run(self.release.unwrap_or(self.package))?;
-        let client = Client::new(servers.settings());
+        let setup = Setup::new(servers, debian)?;
+        let takeover = setup.run(self.release.unwrap_or(self.package))?;
+        let client = Client::new(servers.settings(), self.commits);
+        let direct_clients = self.direct_clients(servers)?;
         servers.retry(WAIT_MAX, || client.open_session())?.query(CREATE_TABLE)?;
 
         let observer = Observer::default();
@@ -111,7 +124,9 @@ impl Trial<'_> {
             title: self.title,
             servers,
             repairs: &repairs,
+            setup: &setup,
             client: &client,
+            direct_clients: &direct_clients,
             observer: &observer,
             takeover,
             self_reports: SelfReports::begin(servers)?,
@@ -119,13 +134,15 @@ impl Trial<'_> {
             judged_until: began,
         };
         let outcome = thread::scope(|scope| {
-            scope.spawn(|| client.write());
+            for client in run.clients() {
+                scope.spawn(|| client.write());
+            }
             for machine in servers.all() {
                 let observer = &observer;
                 scope.spawn(move || observer.watch(servers, machine));
             }
             let outcome = self.play(&mut run, actions);
-            client.stop();
+            run.stop_clients();
             observer.stop();
             outcome
         });
@@ -140,6 +157,21 @@ impl Trial<'_> {
         verdict.with_context(|| format!("see {}", self.output.join(report::FILE).display()))
     }
 
+    /// With copies, there is a client for each machine that has one.
+    fn direct_clients(&self, servers: Servers<'_>) -> Result<Vec<Client>> {
+        let settings = servers.settings();
+        if settings.storage == Storage::SharedDisk {
+            return Ok(Vec::new());
+        }
+        let client_for = |machine| {
+            let name = servers.name(machine);
+            let look_up = format!("getent ahostsv4 {name} | awk '{{ print $1; exit }}'");
+            let address = servers.run(machine, &look_up)?.trim().parse()?;
+            Ok(Client::direct(settings, self.commits, machine, address))
+        };
+        servers.all().filter(|machine| settings.has_database(*machine)).map(client_for).collect()
+    }
+
     fn play(&self, run: &mut Run<'_>, actions: Vec<Action>) -> Result<()> {
         let settings = run.servers.settings();
         run.await_readiness()?;
@@ -147,12 +179,22 @@ impl Trial<'_> {
             run.upgrade(self.package)?;
         }
 
-        let mut plan = Plan::new(self.seed, actions, settings.names.len(), run.takeover);
+        let mut plan =
+            Plan::new(self.seed, actions, settings.names.len(), settings.storage, run.takeover);
         let end = Instant::now() + self.length;
         while Instant::now() < end {
             run.play(&plan.next_episode())?;
         }
         run.check_disk()
+    }
+
+    fn is_chosen(&self, action: Action) -> bool {
+        match (self.only, self.commits) {
+            ([], Commits::Synchronous) => true,
+            // After other faults, the standby usually has every row even if no commit waited for it.
+            ([], Commits::Asynchronous) => action == Action::PowerCutWithLag,
+            (names, _) => names.contains(&action.to_string()),
+        }
     }
 
     /// Returns the actions that are possible on these machines, and the others, each with the
@@ -181,7 +223,7 @@ impl Trial<'_> {
                 skipped.push(format!("{action}: there is no command `{operation}`"));
             } else if action == Action::StateFull && !has_state_disk {
                 skipped.push(format!("{action}: /var/lib/cman is not a file system of its own"));
-            } else if self.only.is_empty() || self.only.contains(&action.to_string()) {
+            } else if self.is_chosen(action) {
                 possible.push(action);
             } else {
                 skipped.push(format!("{action}: it was not chosen"));

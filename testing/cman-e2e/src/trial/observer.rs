@@ -1,11 +1,11 @@
 //! Watches which machine has the mount, the database, the address and the job, without asking cman.
 //!
-//! Each of these four is a *trace*, and no trace may be on two machines at once. The machines have
-//! no common clock, and a paused one has a wrong clock. So all times are taken here. A thread for
-//! each machine keeps asking a small program there. If several answers in a row show a trace, it
-//! was certainly there from the arrival of the first answer until the last question was sent. Such
-//! a time is a [`Spell`], and two spells that intersect prove an overlap, however slow the network
-//! is.
+//! Each of these four is a *trace*, and the judge has to know if two machines had one at once. The
+//! machines have no common clock, and a paused one has a wrong clock. So all times are taken here.
+//! A thread for each machine keeps asking a small program there. If several answers in a row show a
+//! trace, it was certainly there from the arrival of the first answer until the last question was
+//! sent. Such a time is a [`Spell`], and two spells that intersect prove an overlap, however slow
+//! the network is.
 
 use super::servers::Servers;
 use anyhow::{Context, Result, ensure};
@@ -56,7 +56,7 @@ function text(path,  line, all) {
     print answer
 }'"#;
 
-/// Something that at most one machine may have.
+/// A sign that a machine runs the database or the job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Trace {
     Mount,

@@ -5,9 +5,9 @@
 //! an episode begins at a moment that is hard for the cluster: during the failover that the
 //! previous event has caused, at its repair, or while its machine boots.
 
-use super::action::Action;
+use super::{action::Action, storage::Storage};
 use fastrand::Rng;
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 /// Of a hundred episodes that could have several events, this many do.
 const OVERLAPPING_PERCENT: u8 = 70;
@@ -33,13 +33,41 @@ pub(super) enum Cue {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Event {
     pub(super) action: Action,
-    /// The machine, counted from the one that ran the database when the episode began.
+    /// The machine, counted from the one that ran the database when the episode began. A
+    /// machine that only votes comes last.
     pub(super) offset: usize,
     /// The time until the fault is repaired.
     pub(super) length: Duration,
     /// The first event of an episode ignores this, and counts its delay from the last recovery.
     pub(super) cue: Cue,
     pub(super) delay: Duration,
+}
+
+/// What the machine that an event hits was doing when the episode began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    /// It served the clients.
+    Holder,
+    /// It was ready to take over.
+    Standby,
+    /// It only voted.
+    Voter,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+impl Event {
+    pub(super) const fn role(&self, storage: Storage) -> Role {
+        match (self.offset, storage) {
+            (0, _) => Role::Holder,
+            (1, _) | (_, Storage::SharedDisk) => Role::Standby,
+            (_, Storage::Copies) => Role::Voter,
+        }
+    }
 }
 
 /// The endless series of episodes of one seed.
@@ -50,24 +78,33 @@ pub(super) struct Plan {
     /// The actions that have not begun an episode yet in this round. So none is left out for long.
     round: Vec<Action>,
     machines: usize,
+    storage: Storage,
     takeover: Duration,
 }
 
 impl Plan {
-    /// `actions` must not be empty. `takeover` is the time in which cman fences a silent node.
+    /// `actions` must not be empty. `takeover` is the time in which cman replaces a silent node.
     pub(super) fn new(
         seed: u64,
         actions: Vec<Action>,
         machines: usize,
+        storage: Storage,
         takeover: Duration,
     ) -> Self {
-        Self { random: Rng::with_seed(seed), actions, round: Vec::new(), machines, takeover }
+        Self {
+            random: Rng::with_seed(seed),
+            actions,
+            round: Vec::new(),
+            machines,
+            storage,
+            takeover,
+        }
     }
 
     pub(super) fn next_episode(&mut self) -> Vec<Event> {
         let first = self.first_event();
         let mut episode = vec![first];
-        if first.action.may_overlap() && self.chance(OVERLAPPING_PERCENT) {
+        if first.action.may_overlap(self.storage) && self.chance(OVERLAPPING_PERCENT) {
             let count = if self.chance(THIRD_EVENT_PERCENT) { 2 } else { 1 };
             for _ in 0..count {
                 episode.extend(self.later_event(&episode));
@@ -82,10 +119,10 @@ impl Plan {
             self.random.shuffle(&mut self.round);
         }
         let action = self.round.remove(0);
-        let hits_holder = self.chance(HOLDER_PERCENT) || action.needs_holder();
+        let hits_holder = self.chance(HOLDER_PERCENT) || action.needs_holder(self.storage);
         Event {
             action,
-            offset: if hits_holder { 0 } else { self.random.usize(1..self.machines) },
+            offset: if hits_holder { 0 } else { self.random.usize(1..self.targets(action)) },
             length: action.length(self.random.f64(), self.takeover),
             cue: Cue::Start,
             delay: REST_MAX.mul_f64(self.random.f64()),
@@ -93,7 +130,7 @@ impl Plan {
     }
 
     fn later_event(&mut self, earlier: &[Event]) -> Option<Event> {
-        let fits = |action: &&Action| action.may_overlap();
+        let fits = |action: &&Action| action.may_overlap(self.storage);
         let candidates: Vec<_> = self.actions.iter().filter(fits).copied().collect();
         let action = self.random.choice(candidates)?;
 
@@ -105,11 +142,20 @@ impl Plan {
         };
         Some(Event {
             action,
-            offset: self.random.usize(..self.machines),
+            offset: self.random.usize(..self.targets(action)),
             length: action.length(self.random.f64(), self.takeover),
             cue,
             delay: delay_max.mul_f64(self.random.f64()),
         })
+    }
+
+    /// On how many machines an action can have an effect.
+    const fn targets(&self, action: Action) -> usize {
+        if action.needs_database() {
+            self.storage.database_machines(self.machines)
+        } else {
+            self.machines
+        }
     }
 
     fn chance(&mut self, percent: u8) -> bool {
@@ -126,7 +172,7 @@ mod tests {
     const TAKEOVER: Duration = Duration::from_secs(15);
 
     fn episodes(seed: u64, count: usize) -> Vec<Vec<Event>> {
-        let mut plan = Plan::new(seed, ACTIONS.to_vec(), 2, TAKEOVER);
+        let mut plan = Plan::new(seed, ACTIONS.to_vec(), 2, Storage::SharedDisk, TAKEOVER);
         (0..count).map(|_| plan.next_episode()).collect()
     }
 
@@ -150,6 +196,21 @@ mod tests {
         for episode in episodes(1, 50).iter().filter(|episode| episode[0].action == Action::Hang) {
             assert!(episode[0].offset == 0 && episode[0].length > TAKEOVER, "{episode:?}");
         }
+    }
+
+    #[test]
+    fn a_fault_of_the_database_hits_either_copy_but_never_the_voter() {
+        let actions = vec![Action::DataFull, Action::PowerCut];
+        let mut plan = Plan::new(1, actions, 3, Storage::Copies, TAKEOVER);
+
+        let events: Vec<_> = (0..100).flat_map(|_| plan.next_episode()).collect();
+
+        let hits = |action, role| {
+            events.iter().any(|event| event.action == action && event.role(Storage::Copies) == role)
+        };
+        assert!(hits(Action::DataFull, Role::Holder) && hits(Action::DataFull, Role::Standby));
+        assert!(!hits(Action::DataFull, Role::Voter));
+        assert!(hits(Action::PowerCut, Role::Voter));
     }
 
     #[test]

@@ -1,14 +1,15 @@
 //! What happens after all faults of an episode have been repaired.
 //!
-//! First the database has to come back without any help. Then the trial does what an administrator
-//! would do to regain a standby, so that the next episode begins with a cluster that can survive a
-//! failure. This module reads cman's status to learn what cman advises, but judges only by the
-//! client.
+//! First the database has to come back without any help, and so does its second copy, if it has one.
+//! Then the trial does what an administrator would do to regain a standby, so that the next episode
+//! begins with a cluster that can survive a failure. This module reads cman's status to learn what
+//! cman advises, but judges only by the client.
 
 use super::{
     client::Client,
     repairs::Repairs,
     servers::{Servers, WAIT_MAX},
+    storage::Storage,
 };
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
@@ -24,6 +25,10 @@ const COMMANDS_OF_EXCEPTIONS: [&str; 2] = ["reboot -f", "cman fence unfence"];
 
 /// Further advice that the trial follows, once the database is running again.
 const COMMANDS_FOR_REDUNDANCY: [&str; 2] = ["cman service start", "cman service clear"];
+
+/// Asks the primary for the standbys that its commits wait for.
+const SYNCHRONOUS_STANDBYS: &str = "SELECT pid FROM pg_stat_replication
+    WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')";
 
 /// Starts those of cman's units that have ended and that systemd does not restart, and prints their
 /// names. It fails while the machine is still booting.
@@ -71,14 +76,16 @@ impl<'a> Recovery<'a> {
         Self { servers, repairs, client, notes: Vec::new(), was_rescued: false }
     }
 
-    /// Waits until the client writes. Only after several faults may that need the command of one of
-    /// the manual's exceptions.
+    /// Waits until the client writes. Only with a shared disk, and after several faults, may that
+    /// need the command of one of the manual's exceptions.
     pub(super) fn await_database(&mut self, had_several_faults: bool) -> Result<()> {
         let Err(outage) = self.await_row() else { return Ok(()) };
         self.servers.interrupt.check()?;
 
         let statuses = self.describe();
-        if !had_several_faults || !self.follow_advice(&COMMANDS_OF_EXCEPTIONS)? {
+        let may_need_help =
+            had_several_faults && self.servers.settings().storage == Storage::SharedDisk;
+        if !may_need_help || !self.follow_advice(&COMMANDS_OF_EXCEPTIONS)? {
             return Err(
                 outage.context(format!("the database has not come back by itself\n{statuses}"))
             );
@@ -99,6 +106,18 @@ impl<'a> Recovery<'a> {
                 bail!("the client cannot write");
             }
             Ok(())
+        })
+    }
+
+    /// Waits until the primary has a synchronous standby again.
+    pub(super) fn await_second_copy(&self) -> Result<()> {
+        let returned = self.servers.retry(WAIT_MAX, || {
+            let standbys = self.client.open_session()?.query(SYNCHRONOUS_STANDBYS)?;
+            ensure!(!standbys.is_empty(), "commits wait for no standby");
+            Ok(())
+        });
+        returned.with_context(|| {
+            format!("the standby has not come back by itself\n{}", self.describe())
         })
     }
 

@@ -82,6 +82,17 @@ setsid --fork sh -c 'sleep {seconds:.2}; sh -e {file}' </dev/null >/dev/null 2>&
         (self.register(Repair::Script(machine, repair)), arm)
     }
 
+    /// Registers a repair that reboots a machine. It succeeds once the machine has booted anew, for
+    /// whatever reason.
+    pub(super) fn register_reboot(&self, machine: usize) -> Result<Repair> {
+        let boot_id = self.servers.boot_id(machine)?;
+        let script = format!(
+            "grep -q {} /proc/sys/kernel/random/boot_id || exit 0; systemctl reboot; exit 1",
+            boot_id.trim()
+        );
+        Ok(self.register(Repair::Script(machine, script)))
+    }
+
     /// Tries a repair once, and takes it off the list if it has succeeded.
     pub(super) fn attempt(&self, repair: &Repair) -> Result<()> {
         let servers = self.servers;

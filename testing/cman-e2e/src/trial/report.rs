@@ -60,6 +60,7 @@ impl Report<'_> {
         let history: String = self.history().iter().map(|entry| format!("{entry}\n")).collect();
         fs::write(output.join("history.jsonl"), history)?;
         fs::write(output.join("journals.txt"), self.journals())?;
+        fs::write(output.join("postgresql.txt"), self.database_logs())?;
 
         let boots = self.run.observer.observations().boots.clone();
         let history = plot::History {
@@ -86,7 +87,7 @@ impl Report<'_> {
             happenings().count(),
             happenings().filter(|happening| happening.failure.is_some()).count(),
             self.run.observer.observations().boots.len(),
-            self.run.client.rows().len(),
+            self.run.clients().map(|client| client.rows().len()).sum::<usize>(),
             records.iter().map(|record| record.wait_after_repair).max().unwrap_or_default(),
             records.iter().filter(|record| record.was_rescued).count(),
         )
@@ -98,14 +99,15 @@ impl Report<'_> {
         match self.verdict() {
             Ok(()) => text.push_str(
                 "**Passed.** No acknowledged row was lost, the database always came back, and its \
-                 disk is intact.\n",
+                 data is intact.\n",
             ),
             Err(error) => writeln!(text, "**Failed.**\n\n```text\n{error:#}\n```")?,
         }
         writeln!(text, "\n{}.\n\n![The events and the outages](plot.svg)\n", self.summary())?;
         writeln!(
             text,
-            "`history.jsonl` has the raw history, and `journals.txt` the journals of the machines."
+            "`history.jsonl` has the raw history, `journals.txt` the journals of the machines, and \
+             `postgresql.txt` the logs of PostgreSQL."
         )?;
 
         text.push_str("\n## What was left out\n\n");
@@ -202,9 +204,11 @@ impl Report<'_> {
             });
             add(&happening.time, entry);
         }
-        for row in self.run.client.rows().iter() {
-            let entry = json!({ "type": "row", "number": row.number, "server": *row.server });
-            add(&(row.sent..row.acknowledged), entry);
+        for client in self.run.clients() {
+            for row in client.rows().iter() {
+                let entry = json!({ "type": "row", "number": row.number, "server": *row.server });
+                add(&(row.sent..row.acknowledged), entry);
+            }
         }
 
         let observations = self.run.observer.observations();
@@ -232,6 +236,16 @@ impl Report<'_> {
         let mut lines: Vec<_> = journals.iter().flat_map(|journal| journal.lines()).collect();
         lines.sort_unstable();
         lines.join("\n")
+    }
+
+    /// The ends of the logs of PostgreSQL, which are not in the journals.
+    fn database_logs(&self) -> String {
+        let servers = self.run.servers;
+        let log_of = |machine| {
+            let log = servers.run(machine, "tail --bytes 5M /var/log/postgresql/*.log");
+            format!("--- {}\n{}", servers.name(machine), log.unwrap_or_default())
+        };
+        servers.all().map(log_of).collect()
     }
 
     /// The seconds since the beginning, to the millisecond.

@@ -6,17 +6,19 @@
 //! event. If it exceeds one, the trial continues, and fails at the end.
 
 use super::{
-    action::{Action, Limits, Reboots},
+    action::Action,
     client::Client,
     faults::{Episode, Happening},
     judge,
+    limits::{Limits, Reboots},
     observer::{Observer, Trace},
     plan::{Cue, Event},
     recovery::Recovery,
     repairs::Repairs,
     self_reports::SelfReports,
     servers::{Servers, WAIT_MAX},
-    setup,
+    setup::{self, Setup},
+    storage::Storage,
     testbed::Operation,
 };
 use crate::page;
@@ -59,9 +61,12 @@ pub(super) struct Run<'a> {
     pub(super) title: &'a str,
     pub(super) servers: Servers<'a>,
     pub(super) repairs: &'a Repairs<'a>,
+    pub(super) setup: &'a Setup<'a>,
     pub(super) client: &'a Client,
+    /// The clients that bypass the address of the service.
+    pub(super) direct_clients: &'a [Client],
     pub(super) observer: &'a Observer,
-    /// The time in which cman promises to fence a silent node.
+    /// The time in which cman promises to replace a silent node.
     pub(super) takeover: Duration,
     /// `None` if cman's history cannot be compared with the client's.
     pub(super) self_reports: Option<SelfReports>,
@@ -70,7 +75,7 @@ pub(super) struct Run<'a> {
     pub(super) judged_until: Instant,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
     /// Upgrades all machines with a stop of the whole cluster, as the manual describes.
     pub(super) fn upgrade(&mut self, package: &Path) -> Result<()> {
         /// The time for the commands, for forming the cluster, and for the waits after its start.
@@ -104,9 +109,16 @@ impl Run<'_> {
         let must_survive = alone.filter(|event| event.action.is_harmless());
         let session = must_survive.map(|_| self.client.open_session()).transpose()?;
 
-        let Self { servers, repairs, client, judged_until: since, .. } = *self;
-        let episode =
-            Episode { servers, repairs, client, holder, events, happenings: Mutex::default() };
+        let Self { servers, repairs, setup, client, judged_until: since, .. } = *self;
+        let episode = Episode {
+            servers,
+            repairs,
+            setup,
+            client,
+            holder,
+            events,
+            happenings: Mutex::default(),
+        };
         println!("{}: {}", self.title, episode.describe());
         let happenings = episode.run();
         let switched_off: Vec<_> = happenings
@@ -121,9 +133,9 @@ impl Run<'_> {
             |happening: &Happening| happening.time.end - happening.time.start > tolerance;
         let was_stretched = alone.is_some_and(|event| event.action.is_short_interruption())
             && happenings.iter().any(is_too_long);
-        let limits = alone.filter(|_| !was_stretched).map(|event| {
-            event.action.limits(event.offset == 0, event.length, self.takeover, servers.settings())
-        });
+        let limits = alone
+            .filter(|_| !was_stretched)
+            .map(|event| Limits::of(event, self.takeover, servers.settings()));
         self.conclude(happenings, events, limits)?;
         if was_stretched && let Some(record) = self.records.last_mut() {
             record.notes.push("it lasted longer than the tolerance, so it has no limits".into());
@@ -196,9 +208,21 @@ impl Run<'_> {
             self.add_violation(format!("{error:#}"));
         }
         let holder = self.holder()?;
-        self.client.stop();
+        judge::check_rows(servers, self.client, self.direct_clients)?;
+        self.stop_clients();
         servers.on_all(|machine| servers.run_long(machine, "systemctl disable --now trial-job"))?;
-        judge::check_disk(servers, holder)
+        judge::check_data(servers, holder)
+    }
+
+    /// The client of the service, and then the direct ones.
+    pub(super) fn clients(&self) -> impl Iterator<Item = &'a Client> + use<'a> {
+        [self.client].into_iter().chain(self.direct_clients)
+    }
+
+    pub(super) fn stop_clients(&self) {
+        for client in self.clients() {
+            client.stop();
+        }
     }
 
     /// Repairs what is still broken, lets the cluster recover, and judges the episode.
@@ -215,7 +239,10 @@ impl Run<'_> {
             let repaired = Instant::now();
             recovery.await_database(events.len() > 1)?;
             wait_after_repair = repaired.elapsed();
-            judge::check_rows(servers, client)?;
+            judge::check_rows(servers, client, self.direct_clients)?;
+            if servers.settings().storage == Storage::Copies {
+                recovery.await_second_copy()?;
+            }
             recovery.restore_redundancy()?;
             // The last steps may have moved the database once more.
             recovery.await_database(false)?;
@@ -338,15 +365,15 @@ impl Run<'_> {
                 Ok(())
             })?;
         }
-        for trace in Trace::ALL {
+        for &trace in self.servers.settings().storage.exclusive_traces() {
             self.await_trace(trace, now)?;
         }
         Ok(())
     }
 
-    /// The machine that runs the database.
+    /// The machine that serves the clients.
     fn holder(&self) -> Result<usize> {
-        self.await_trace(Trace::Database, Instant::now())
+        self.await_trace(self.servers.settings().storage.trace_of_holder(), Instant::now())
     }
 
     fn await_trace(&self, trace: Trace, since: Instant) -> Result<usize> {

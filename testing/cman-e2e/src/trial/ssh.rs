@@ -6,6 +6,7 @@
 
 use super::{
     process::run_within,
+    storage::Storage,
     testbed::{DEFAULT_TOLERANCE, Operation, Settings, Testbed},
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -39,6 +40,8 @@ const SSH_OPTIONS: [&str; 7] = [
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    #[serde(default)]
+    storage: Storage,
     disk: String,
     address: Ipv4Addr,
     witness: Option<String>,
@@ -95,6 +98,7 @@ impl SshMachines {
 
         let settings = Settings {
             names: file.machine.iter().map(|machine| machine.name.clone()).collect(),
+            storage: file.storage,
             disk: file.disk,
             address: file.address,
             witness: file.witness,
@@ -148,10 +152,7 @@ impl File {
                 "`witness` is {witness:?}; expected a URL without quotes, such as disk:///dev/sdc"
             );
         }
-        ensure!(
-            self.watchdog.is_some() || self.fencing.is_some(),
-            "a database on a shared disk needs fencing; add `watchdog`, `fencing` or both"
-        );
+        self.check_storage()?;
         ensure!(
             self.fencing.as_ref().is_none_or(|commands| !commands.trim().is_empty()),
             "`fencing` is empty; expected commands such as `cman fence add`"
@@ -174,6 +175,28 @@ impl File {
             }
         }
         self.check_commands()
+    }
+
+    fn check_storage(&self) -> Result<()> {
+        let has_fencing = self.watchdog.is_some() || self.fencing.is_some();
+        match self.storage {
+            Storage::SharedDisk => ensure!(
+                has_fencing,
+                "a database on a shared disk needs fencing; add `watchdog`, `fencing` or both"
+            ),
+            Storage::Copies => {
+                ensure!(
+                    !has_fencing && !self.fenced_machines_keep_running,
+                    "copies are tried without fencing; remove `watchdog`, `fencing` and \
+                     `fenced_machines_keep_running`"
+                );
+                ensure!(
+                    self.witness.is_some() || self.machine.len() == 3,
+                    "copies need a tie-breaker; add `witness` or a third machine"
+                );
+            }
+        }
+        Ok(())
     }
 
     fn check_commands(&self) -> Result<()> {
@@ -253,7 +276,10 @@ mod tests {
     #[test]
     fn a_mistake_in_the_file_is_named() {
         let valid = format!("{SETTINGS}{MACHINES}");
+        let copies = format!("storage = 'copies'\n{valid}");
         for (text, expected) in [
+            (copies.clone(), "without fencing"),
+            (copies.replace("watchdog = 'iTCO_wdt'", ""), "need a tie-breaker"),
             (format!("disc = 'x'\n{valid}"), "unknown field `disc`"),
             (format!("{SETTINGS}[[machine]]\nname = 'a'"), "expected 2 or 3"),
             (valid.replace("'b'", "'a'"), "two machines have the name a"),

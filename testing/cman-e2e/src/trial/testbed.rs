@@ -4,6 +4,7 @@
 //! the difference: it runs scripts on the machines, and operates what is outside of them, such as
 //! their power. Machines are numbered from 1.
 
+use super::storage::Storage;
 use anyhow::Result;
 use serde::Deserialize;
 use std::{fmt, net::Ipv4Addr, process::Command, time::Duration};
@@ -21,11 +22,14 @@ const DATABASE_PARTITION: &str = "/dev/disk/by-partlabel/cman-trial-db";
 pub struct Settings {
     /// The host names of the two or three machines, which become the names of the nodes.
     pub names: Vec<String>,
-    /// The shared disk for the database.
+    /// Whether the machines share a disk, or have copies of the data.
+    pub storage: Storage,
+    /// The disk for the database. With copies, each machine has its own under this name.
     pub disk: String,
     /// The free address at which clients find the database.
     pub address: Ipv4Addr,
-    /// The arguments of `cman witness add`. Without them, a pair keeps its witness on `disk`.
+    /// The arguments of `cman witness add`. Without them, a pair with a shared disk keeps its
+    /// witness there.
     pub witness: Option<String>,
     /// How often the nodes poll the witness, if not as often as `cman witness add` has chosen.
     pub witness_poll: Option<Duration>,
@@ -46,6 +50,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether a machine can run the database. Otherwise it only votes.
+    pub(super) const fn has_database(&self, machine: usize) -> bool {
+        machine <= self.storage.database_machines(self.names.len())
+    }
+
     /// Whether the trial divides `disk` into a partition for the witness and one for the database.
     pub(super) fn partitions_disk(&self) -> bool {
         self.names.len() == 2 && self.witness.is_none()
@@ -78,11 +87,11 @@ pub enum Operation {
     Unplug,
     /// Gives the carrier back.
     Plug,
-    /// Makes its requests to the shared disks hang.
+    /// Makes its requests to the disk of the database hang, and those to other shared disks.
     HangDisk,
     /// Makes these requests fail.
     FailDisk,
-    /// Ends either fault of the shared disks.
+    /// Ends either fault of the disks.
     RepairDisk,
     /// Makes only its requests to the witness hang.
     HangWitness,

@@ -2,12 +2,13 @@
 //!
 //! The trial runs commands such as `virsh suspend n1` on a guest that stands in for the host. A
 //! script there passes them to this process. The power switches answer `destroy` and `domstate`
-//! themselves, and forward all others to [`serve`].
+//! themselves, and forward all others to [`serve`]. The command `witness` is not libvirt's: it
+//! separates a guest from the bucket of its witness.
 
+use super::{Equipment, bucket};
 use crate::vm::{
     cluster::{Cluster, PAIR},
     guest::Carrier,
-    image::Storage,
     power::ForwardedRequest,
 };
 use anyhow::{Result, bail, ensure};
@@ -24,6 +25,7 @@ pub(in crate::vm) fn install_virsh() -> String {
 /// Carries out requests until `is_done` returns true.
 pub(super) fn serve(
     cluster: &mut Cluster<'_>,
+    equipment: Equipment,
     requests: &Receiver<ForwardedRequest>,
     mut is_done: impl FnMut() -> Result<bool>,
 ) -> Result<()> {
@@ -35,7 +37,8 @@ pub(super) fn serve(
             }
         }
         if let Ok(request) = requests.recv_timeout(POLL_INTERVAL) {
-            let _has_given_up = request.success.send(obey(cluster, &request.line).is_ok());
+            let _has_given_up =
+                request.success.send(obey(cluster, equipment, &request.line).is_ok());
         }
     }
     Ok(())
@@ -43,7 +46,7 @@ pub(super) fn serve(
 
 /// Carries out one command of `virsh`. Like libvirt, it refuses to start a guest that is on, and to
 /// do anything else with one that is off.
-fn obey(cluster: &mut Cluster<'_>, line: &str) -> Result<()> {
+fn obey(cluster: &mut Cluster<'_>, equipment: Equipment, line: &str) -> Result<()> {
     let words: Vec<_> = line.split_whitespace().filter(|word| *word != "--force-boot").collect();
     let [command, name, arguments @ ..] = words.as_slice() else { bail!("no guest is named") };
     let guest = name.trim_start_matches('n').parse()?;
@@ -62,20 +65,28 @@ fn obey(cluster: &mut Cluster<'_>, line: &str) -> Result<()> {
         ("domif-setlink", [_, "down"]) => cluster.guest(guest)?.set_carrier(Carrier::Off),
         ("domif-setlink", [_, "up"]) => cluster.guest(guest)?.set_carrier(Carrier::On),
         ("blkdeviotune", [_, "--total-bytes-sec", limit]) => {
-            limit_disk(cluster, guest, limit.parse()?)
+            limit_disk(cluster, equipment, guest, limit.parse()?)
         }
+        ("witness", ["hangs"]) => cluster.set_filter(guest, &bucket::blocking_rules()),
+        ("witness", ["works"]) => cluster.set_filter(guest, ""),
         _ => bail!("unknown command"),
     }
 }
 
-/// Limits the throughput of a guest's shared disk; 0 lifts the limit. With a SAN, the disk is not
-/// the hypervisor's, so any limit drops the guest's iSCSI packets instead.
-fn limit_disk(cluster: &mut Cluster<'_>, guest: usize, bytes_per_second: u64) -> Result<()> {
-    if cluster.storage() == Storage::Shared {
-        return cluster.guest(guest)?.limit_shared_disk(bytes_per_second);
+/// Limits the throughput of the disk of the database; 0 lifts the limit.
+fn limit_disk(
+    cluster: &mut Cluster<'_>,
+    equipment: Equipment,
+    guest: usize,
+    bytes_per_second: u64,
+) -> Result<()> {
+    match equipment {
+        Equipment::SharedDisk => cluster.guest(guest)?.limit_shared_disk(bytes_per_second),
+        Equipment::OwnDisks => cluster.guest(guest)?.limit_local_disk(bytes_per_second),
+        // That disk is not the hypervisor's, so any limit drops the guest's iSCSI packets instead.
+        Equipment::San => cluster.set_filter(
+            guest,
+            if bytes_per_second == 0 { "" } else { "tcp dport 3260 drop; tcp sport 3260 drop;" },
+        ),
     }
-    cluster.set_filter(
-        guest,
-        if bytes_per_second == 0 { "" } else { "tcp dport 3260 drop; tcp sport 3260 drop;" },
-    )
 }
