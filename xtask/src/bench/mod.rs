@@ -3,7 +3,7 @@
 //! - `bench peer` measures the messaging of cman and of corosync, and the capacity of the network.
 //! - `bench library` compares cman's `libcpg` with its Rust client.
 //! - `bench locks` compares services and locks with keepalived and etcd.
-//! - `bench database` compares the outages of PostgreSQL with those under Pacemaker.
+//! - `bench database` compares the outages of PostgreSQL with those under Pacemaker and Patroni.
 //! - `bench commands` compares the time of commands, and the cost of an idle node, with Pacemaker.
 //!
 //! Each cluster runs in a *lab*: a set of network namespaces on this machine, one for each node.

@@ -22,6 +22,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use std::{
     fs,
+    net::SocketAddr,
     ops::Range,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -243,6 +244,14 @@ impl Database {
     /// Runs a query as the client does.
     pub fn query(&self, query: &str) -> Result<String> {
         self.machines.run(self.client(), &format!("{} <<'END'\n{query}\nEND", self.psql()))
+    }
+
+    /// Where the client reaches the database at present.
+    pub fn address(&self) -> Result<SocketAddr> {
+        match self.client.servers() {
+            [address] => Ok(*address),
+            one_for_each_server => Ok(one_for_each_server[self.holder()? - 1]),
+        }
     }
 
     /// The command with which the client's machine reaches the primary.

@@ -47,15 +47,20 @@ impl Database {
     /// The package has to be installed in the file system `base`.
     pub fn prepare_pair(base: &Path, tie_breaker: TieBreaker) -> Result<Self> {
         let database = Self::boot(base, tie_breaker.nodes(), &[ADDRESS.to_owned()])?;
-        database.start_ordinary_servers(&PAIR)?;
+        database.form_cluster_of_pair(tie_breaker)?;
+        Ok(database)
+    }
+
+    /// The same on machines that have booted, and have the package.
+    pub fn form_cluster_of_pair(&self, tie_breaker: TieBreaker) -> Result<()> {
+        self.start_ordinary_servers(&PAIR)?;
         match tie_breaker {
             TieBreaker::Witness => {
-                database.form_cluster()?;
-                database.machines.run(1, "cman --yes witness add file:///mnt/shared/witness")?;
+                self.form_cluster()?;
+                self.machines.run(1, "cman --yes witness add file:///mnt/shared/witness").map(drop)
             }
-            TieBreaker::ThirdNode => database.form_cluster_with("--votes-only n3")?,
+            TieBreaker::ThirdNode => self.form_cluster_with("--votes-only n3"),
         }
-        Ok(database)
     }
 
     /// Starts PostgreSQL as its package does, and lets the client in.

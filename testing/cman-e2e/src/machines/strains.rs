@@ -3,10 +3,7 @@
 //! On a single server, the database would survive them. A cluster manager should not make things
 //! worse by restarting or moving it. A session that stays open meanwhile shows whether it did.
 
-use super::{
-    database::{ADDRESS, Database},
-    sql_client::SqlSession,
-};
+use super::{database::Database, sql_client::SqlSession};
 use anyhow::{Context, Result};
 use std::{
     thread::sleep,
@@ -39,7 +36,7 @@ pub enum Strain {
 impl Database {
     /// Opens a session from the machine of the client.
     pub fn open_session(&self) -> Result<SqlSession> {
-        SqlSession::open(&self.machines.lab, self.client(), format!("{ADDRESS}:5432").parse()?)
+        SqlSession::open(&self.machines.lab, self.client(), self.address()?)
     }
 
     /// Puts the database under a strain for `length`. Fails if it is restarted or moved meanwhile.

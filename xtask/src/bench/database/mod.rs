@@ -7,8 +7,12 @@
 //!
 //! Short timeouts would win this comparison at the price of false failovers. So each manager's
 //! *tolerance* is measured too: the longest interruption that does no harm.
+//!
+//! [`copies`] makes the same comparison with Patroni, for a database without a shared disk.
 
+mod copies;
 mod manager;
+mod replicator;
 
 use super::{
     machine::Machine,
@@ -47,6 +51,9 @@ const CLUSTERS: [&str; 3] = ["three nodes", "pair", "pair with watchdogs only"];
 /// Options of `bench database`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Plan {
+    /// Compare only with this program
+    #[arg(long)]
+    peer: Option<Peer>,
     /// How often each event happens
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -56,6 +63,12 @@ pub(crate) struct Plan {
     /// Write the journals of both clusters into this directory
     #[arg(long, value_name = "DIRECTORY")]
     journals: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Peer {
+    Pacemaker,
+    Patroni,
 }
 
 /// The length of each kind of outage, in seconds, with one value for each round.
@@ -78,10 +91,21 @@ struct Outages {
 /// Measures and prints. Fails if an acknowledged row is lost.
 pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     machines::ensure()?;
-    let cman = Manager::Cman { package: machines::package(&dist::RELEASE)? };
+    let package = machines::package(&dist::RELEASE)?;
+    print!("{}", Machine::now().text());
+    if plan.peer != Some(Peer::Patroni) {
+        compare_with_pacemaker(&package, plan, interrupt)?;
+    }
+    if plan.peer != Some(Peer::Pacemaker) {
+        copies::compare_with_patroni(&package, plan.rounds, interrupt)?;
+    }
+    Ok(())
+}
+
+fn compare_with_pacemaker(package: &Path, plan: &Plan, interrupt: &Interrupt) -> Result<()> {
+    let cman = Manager::Cman { package: package.to_owned() };
     let pacemaker = Manager::Pacemaker { monitor: Duration::from_secs(plan.monitor) };
     let base = machines::base(&[])?;
-    print!("{}", Machine::now().text());
     let ours = Run::new(&cman, plan, interrupt).measure(&base)?;
     let theirs = Run::new(&pacemaker, plan, interrupt).measure(&base)?;
 
@@ -129,20 +153,25 @@ fn print_outages(ours: Outages, theirs: Outages) {
         ("the database crashes", ours.crashes, theirs.crashes, Goal::Ratio(2.0)),
         ("planned move", ours.moves, theirs.moves, Goal::Ratio(1.0)),
     ] {
-        let ratio = (!theirs.is_empty()).then(|| median(&theirs) / median(&ours));
-        let goal = match goal {
-            Goal::Ratio(least) => verdict(&format!("{least}"), ratio >= Some(least)),
-            Goal::Seconds(most) => verdict(&format!("{most} s"), median(&ours) <= most),
-            Goal::None => String::new(),
-        };
-        let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"));
-        print_row(title, &spread(&ours), &spread(&theirs), &ratio, &goal);
+        print_outage(title, &ours, &theirs, goal);
     }
 }
 
+fn print_outage(title: &str, ours: &[f64], theirs: &[f64], goal: Goal) {
+    let ratio = (!theirs.is_empty()).then(|| median(theirs) / median(ours));
+    let goal = match goal {
+        Goal::Ratio(least) => verdict(&format!("{least}"), ratio >= Some(least)),
+        Goal::Seconds(most) => verdict(&format!("{most} s"), median(ours) <= most),
+        Goal::None => String::new(),
+    };
+    let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"));
+    print_row(title, &spread(ours), &spread(theirs), &ratio, &goal);
+}
+
 /// What cman's median outage should achieve.
+#[derive(Clone, Copy)]
 enum Goal {
-    /// Pacemaker's outage is at least this many times as long.
+    /// The peer's outage is at least this many times as long.
     Ratio(f64),
     /// The outage lasts at most this long.
     Seconds(f64),
