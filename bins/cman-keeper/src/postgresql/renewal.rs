@@ -29,6 +29,7 @@ use std::{
 
 /// A rewind reads all WAL since the copies have diverged. It ends by itself if the partner is gone.
 const REWIND_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+const REWIND_ROOM_BYTES_MIN: u64 = 64 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The directory into which a new copy is made.
@@ -86,6 +87,11 @@ impl Renewal<'_> {
         let Self { instance, places, .. } = *self;
         if Some(self.reach_partner()?) != places.system_id()? {
             return Err("the two nodes have different databases".to_owned());
+        }
+
+        // A copy that has only run out of room is still whole, and a rewind would damage it.
+        if places.free_bytes()? < REWIND_ROOM_BYTES_MIN {
+            return Err(format!("the disk of {} is full", places.data.display()));
         }
 
         // This also keeps systemd from starting the server.

@@ -314,3 +314,32 @@ fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
     let listed = vec![ListedLock { node: n2(), terms, token: None, hindrance: None }];
     assert_eq!(check(&trusted, &ServiceHolders { listed, ..no_reports }), Ok(()));
 }
+
+/// PG-01, PG-08
+#[test]
+fn a_replicated_database_keeps_its_instance_and_never_returns_to_an_earlier_generation() {
+    let db = |attributes, instance| {
+        let step = format!("<postgresql instance='{instance}'/>");
+        config(&[&format!("name='db' replication_password='secret' {attributes}|{step}")])
+    };
+    let check = |attributes, instance| {
+        let holders = &ServiceHolders::default();
+        let arrival = Arrival::Proposed { holders, node_addresses: &NodeAddresses::new() };
+        check_change(
+            &db("nodes='n1,n2' generation='5'", "17/main"),
+            &db(attributes, instance),
+            arrival,
+        )
+    };
+    let service = "db".to_owned();
+
+    assert_eq!(check("nodes='n2,n1' generation='6'", "17/main"), Ok(()));
+
+    let lower = check("nodes='n1,n2' generation='4'", "17/main");
+    assert_eq!(lower, Err(Refusal::LowerGeneration { service: service.clone() }));
+    let other = check("nodes='n1,n2' generation='5'", "18/main");
+    assert_eq!(other, Err(Refusal::OtherDatabase { service: service.clone() }));
+    // Nothing shows that n1 has the commits, so n3 must not become its partner.
+    let new_partner = check("nodes='n1,n3' generation='5'", "17/main");
+    assert_eq!(new_partner, Err(Refusal::PrimaryDropped { service }));
+}

@@ -84,7 +84,7 @@ fn a_power_cut_during_the_first_copy_leads_to_another_one() -> Result<()> {
         cut_power_in(database, 2, "pg_basebackup")?;
 
         database.wait_until_paired()?;
-        machines.run(2, &format!("grep -rl only_on_n2 {DATA}.foreign-*/base")).map(drop)
+        machines.run(2, &format!("grep -rl only_on_n2 {DATA}.foreign-*")).map(drop)
     })
 }
 
@@ -146,10 +146,12 @@ fn a_full_disk_stops_only_the_standby_and_the_status_names_the_cause() -> Result
         machines.run(2, "! cat /dev/zero >/var/lib/postgresql/filler")?;
         database.query("CREATE TABLE big AS SELECT generate_series(1, 300000)")?;
         wait_for_status(database, 1, "without a standby")?;
-        wait_for_status(database, 1, "a new copy needs up to 1 GiB")?;
+        wait_for_status(database, 1, &format!("the disk of {DATA} is full"))?;
         database.wait_for_row()?;
 
-        machines.run(2, "rm /var/lib/postgresql/filler; cman service start db").map(drop)
+        machines
+            .run(2, "ls /var/lib/cman-postgresql/*/paired; rm /var/lib/postgresql/filler")
+            .map(drop)
     })
 }
 
