@@ -172,7 +172,7 @@ impl Deployment<'_> {
         if are_equal {
             Ok(())
         } else {
-            self.fail("both copies are equal", "they differ".to_owned())
+            self.fail("no dead end", "the two copies still differ".to_owned())
         }
     }
 

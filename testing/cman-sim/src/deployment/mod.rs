@@ -14,7 +14,7 @@
 //! | `faults` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the configuration |
 //! | `services` | random services, steps that fail, changes of readiness, and manual upgrades |
-//! | `copies` | what is the same for all services with a copy of their data on two hosts |
+//! | `copies` | what all services with a copy of their data on two hosts share |
 //! | `database` | a replicated PostgreSQL: how it is added, and how its standby has to return |
 //! | `database_rounds` | the rounds of a deployment with such a database, and its faults |
 //! | `database_cases` | the steps of the scenarios with such a database |

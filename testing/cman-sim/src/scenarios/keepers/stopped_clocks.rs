@@ -14,7 +14,7 @@ use crate::{deployment::layout::Layout, scenarios::Scenario};
 const DRBD: Layout =
     Layout { has_drbd: true, ..Layout::new(3, Majority, Guard).with_default_times() };
 
-/// The name and description of each case, and whether the primary (`true`) or the standby is paused.
+/// The name and description of each case, and whether it pauses the primary or the standby.
 const CASES: [(&str, &str, bool); 2] = [
     ("primary", "LK-22: a primary that was replaced during a pause does not go on alone", true),
     ("standby", "LK-22: a standby that was left behind during a pause does not take over", false),
