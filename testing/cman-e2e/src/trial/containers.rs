@@ -73,8 +73,8 @@ pub struct Containers {
     machines: Machines,
     /// For `/var/lib/cman` of each server, so that it can become full.
     _state_disks: Vec<SharedDisk>,
-    /// Faults overlap, so two threads may operate the same power switch.
-    power: Mutex<()>,
+    /// A lock for the power switch of each server. Faults overlap, so two threads may operate it.
+    switches: Vec<Mutex<()>>,
 }
 
 impl Containers {
@@ -112,7 +112,7 @@ impl Containers {
             bucket,
             machines,
             _state_disks: state_disks,
-            power: Mutex::default(),
+            switches: servers.iter().map(|_| Mutex::default()).collect(),
         })
     }
 
@@ -122,7 +122,8 @@ impl Containers {
     }
 
     fn power_off(&self, server: usize) -> Result<()> {
-        let _one_at_a_time = self.power.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time =
+            self.switches[server - 1].lock().unwrap_or_else(PoisonError::into_inner);
         let hardware = &self.hardware[server - 1];
         let lab = self.machines.lab();
 
@@ -139,7 +140,8 @@ impl Containers {
     }
 
     fn power_on(&self, server: usize) -> Result<()> {
-        let _one_at_a_time = self.power.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time =
+            self.switches[server - 1].lock().unwrap_or_else(PoisonError::into_inner);
         if self.machines.is_on(server)? {
             return Ok(());
         }
