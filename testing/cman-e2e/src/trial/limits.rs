@@ -145,9 +145,8 @@ fn outage_with_copies(event: &Event, takeover: Duration, settings: &Settings) ->
         Action::PowerCutWithLag => action::lag(settings) + takeover,
         Action::SwitchInterrupted => SHORT,
         Action::PortInterrupted | Action::ShortPause => by_role(SHORT, SHORT),
-        // The outage of the network also cuts the replication. TCP doubles its pause after each
-        // attempt, so it may notice the repair only after as long again.
-        Action::Maintenance => 2 * length,
+        // The outage also cuts the replication, and the primary needs the network to go on alone.
+        Action::Maintenance => length.max(takeover),
 
         Action::DiskFails => by_role(OUTAGE_AFTER_ERRORS + slower, takeover),
         Action::DiskHangs => by_role(OUTAGE_AFTER_HANG + slower, takeover),
