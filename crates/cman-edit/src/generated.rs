@@ -48,7 +48,12 @@ pub fn fill_in_generated(
 
     for service in find::listed(root, "services", "service") {
         let name = find::value(service, "name").unwrap_or("");
-        let Ok(old) = find_service(present, old_root, name) else { continue };
+        let Ok(old) = find_service(present, old_root, name) else {
+            // With its old generation, a removed service would revive a copy that has been left
+            // behind since. Without one, the members refuse it (PG-08).
+            draft.unset(service, GENERATION.name);
+            continue;
+        };
         // cman writes these: the nodes that it has chosen for the service, and what it needs for
         // the two copies of replicated data.
         for setting in [&SPREAD_ORDER, &DISCARDED_COPY, &GENERATION, &REPLICATION_PASSWORD] {

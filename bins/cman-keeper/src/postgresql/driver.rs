@@ -35,9 +35,12 @@ enum Checkpoints {
     #[default]
     NotNeeded,
     Due,
-    /// The result is false if the server had not read its new settings yet.
-    Running(JoinHandle<Result<bool>>),
-    Done,
+    /// The thread runs [`settle`].
+    Running(JoinHandle<Result<Option<String>>>),
+    /// They are repeated if somebody changes the replication role.
+    Done {
+        role_digest: String,
+    },
 }
 
 #[derive(Debug)]
@@ -53,6 +56,8 @@ pub(super) struct Driver {
     /// Whether the record is known to be on the disk as it is seen.
     is_record_synced: bool,
     session: Option<Session>,
+    /// Whether the last reading has found a mistake in the server's files.
+    has_file_error: bool,
     checkpoints: Checkpoints,
     checkpoint_problem: Option<String>,
 }
@@ -68,6 +73,7 @@ impl Driver {
             warnings: Vec::new(),
             is_record_synced: false,
             session: None,
+            has_file_error: false,
             checkpoints: Checkpoints::NotNeeded,
             checkpoint_problem: None,
         }
@@ -123,7 +129,7 @@ impl Driver {
 
     fn examine(&mut self, instance: &Instance, replication: &Replication) -> Result<Vec<String>> {
         let places = self.places.insert(instance.places()?);
-        let record = record::of_database(instance, places.system_id()?)?;
+        let record = record::of_database(instance, places)?;
         let is_usable = |record: Record| {
             record.generation == replication.generation && record.state != RecordState::Copying
         };
@@ -159,7 +165,9 @@ impl Driver {
         match task {
             Task::Read => Ok(()),
             Task::Adopt => adopt(instance, places, replication),
-            Task::Start => server::start(instance),
+            Task::Start => {
+                server::ensure_unblocked(instance).and_then(|()| server::start(instance))
+            }
             Task::Stop { is_orderly } => {
                 self.checkpoints = Checkpoints::NotNeeded;
                 // The drop-in of the unit creates this file too, so a failure is no reason to keep
@@ -226,8 +234,11 @@ impl Driver {
             record::sync(instance)?;
             self.is_record_synced = true;
         }
-        let record = record::of_database(instance, places.system_id()?)?;
+        let record = record::of_database(instance, places)?;
         let state = record.filter(|record| record.generation == replication.generation);
+        if state.is_some_and(|record| record.state.is_mark()) {
+            let _fails_on_a_full_disk = record::note_checkpoint(instance, places);
+        }
 
         let mut reading = match Postmaster::find(instance, places) {
             None => {
@@ -265,7 +276,7 @@ impl Driver {
     ) -> Result<Reading> {
         // This has to be known before the position is read (PG-04).
         self.collect_checkpoints();
-        let has_checkpointed = matches!(self.checkpoints, Checkpoints::Done);
+        let has_checkpointed = matches!(self.checkpoints, Checkpoints::Done { .. });
 
         let own = setup::own_settings(instance, places, replication);
         let read = |session: &mut Session| ServerState::read(session, replication.generation, &own);
@@ -274,9 +285,19 @@ impl Driver {
             return Ok(Reading { warnings: Vec::new(), ..found.reading() });
         };
 
-        // A keeper may have ended between storing the record and the reload.
-        if found.in_force.get(STANDBY_NAMES) != found.in_files.get(STANDBY_NAMES) {
+        // A keeper may have ended between storing the record and the reload. And each process of the
+        // server reads the files by itself, so some may have seen a mistake that is gone now.
+        let had_file_error =
+            std::mem::replace(&mut self.has_file_error, found.file_error.is_some());
+        if (had_file_error && !self.has_file_error)
+            || found.in_force.get(STANDBY_NAMES) != found.in_files.get(STANDBY_NAMES)
+        {
             server.reload();
+        }
+        if let Checkpoints::Done { role_digest } = &self.checkpoints
+            && found.role_digest.as_ref() != Some(role_digest)
+        {
+            self.checkpoints = Checkpoints::Due;
         }
         if !found.is_standby && matches!(self.checkpoints, Checkpoints::Due) {
             let names = settings::expected(&own, state).remove(STANDBY_NAMES).unwrap_or_default();
@@ -298,9 +319,12 @@ impl Driver {
     fn collect_checkpoints(&mut self) {
         self.checkpoints = match std::mem::take(&mut self.checkpoints) {
             Checkpoints::Running(thread) if thread.is_finished() => {
-                let result = thread.join().unwrap_or(Ok(false));
+                let result = thread.join().unwrap_or(Ok(None));
                 self.checkpoint_problem = result.as_ref().err().cloned();
-                if result == Ok(true) { Checkpoints::Done } else { Checkpoints::Due }
+                match result {
+                    Ok(Some(role_digest)) => Checkpoints::Done { role_digest },
+                    Ok(None) | Err(_) => Checkpoints::Due,
+                }
             }
             unchanged => unchanged,
         };
@@ -324,7 +348,7 @@ impl Driver {
 /// Makes this copy the one that has every commit of the present generation (PG-08).
 fn adopt(instance: &Instance, places: &Places, replication: &Replication) -> Result<()> {
     let system_id = places.system_id()?.ok_or("it has no database")?;
-    let old = record::of_database(instance, Some(system_id))?;
+    let old = record::of_database(instance, places)?;
     if old.is_some_and(|old| old.state == RecordState::Copying) {
         return Err("its copy is incomplete".to_owned());
     }
@@ -342,12 +366,12 @@ fn adopt(instance: &Instance, places: &Places, replication: &Replication) -> Res
     result
 }
 
-/// Prepares a primary for its standby. Returns false unless it has `names` as its synchronous
-/// standbys, which a session that has just begun shows only after the server has told all its
-/// processes.
-fn settle(mut session: Session, names: &str, password: &str) -> Result<bool> {
+/// Prepares a primary for its standby, and returns the digest of the replication role. Returns
+/// `None` unless the server has `names` as its synchronous standbys, which a session that has just
+/// begun shows only after the server has told all its processes.
+fn settle(mut session: Session, names: &str, password: &str) -> Result<Option<String>> {
     if session.query(&format!("SHOW {STANDBY_NAMES};"), TOOL_TIMEOUT)? != names {
-        return Ok(false);
+        return Ok(None);
     }
 
     // The checkpointer tells the other processes that commits have to wait. The first checkpoint
@@ -356,12 +380,14 @@ fn settle(mut session: Session, names: &str, password: &str) -> Result<bool> {
         "SET synchronous_commit = local;
          SET password_encryption = 'scram-sha-256';
          SELECT 'CREATE ROLE {ROLE}' WHERE to_regrole('{ROLE}') IS NULL \\gexec
-         ALTER ROLE {ROLE} LOGIN REPLICATION PASSWORD '{password}';
+         ALTER ROLE {ROLE} LOGIN REPLICATION CONNECTION LIMIT -1 VALID UNTIL 'infinity'
+             PASSWORD '{password}';
+         SELECT md5(pg_authid::text) FROM pg_authid WHERE rolname = '{ROLE}';
          GRANT CONNECT ON DATABASE postgres TO {ROLE};
          GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
              pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {ROLE};
          CHECKPOINT;
          CHECKPOINT;"
     );
-    session.query(&sql, CHECKPOINT_TIMEOUT).map(|_| true)
+    session.query(&sql, CHECKPOINT_TIMEOUT).map(Some)
 }

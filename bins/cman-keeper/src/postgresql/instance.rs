@@ -48,6 +48,15 @@ pub(super) struct Places {
     pub(super) port: u16,
 }
 
+/// The beginning of PostgreSQL's file `pg_control`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Control {
+    /// The number that all copies of one database share.
+    pub(super) system_id: u64,
+    /// The position of the last checkpoint in the WAL.
+    pub(super) checkpoint: u64,
+}
+
 impl Instance {
     /// `name` is a version and a name, such as `17/main`.
     pub(super) fn named(name: &str) -> Result<Self> {
@@ -133,13 +142,24 @@ impl Places {
         name.into()
     }
 
-    /// The number that all copies of one database share. `None` if there is no database.
+    pub(super) fn control_file(&self) -> PathBuf {
+        self.data.join("global/pg_control")
+    }
+
+    /// `None` if there is no database.
+    pub(super) fn control(&self) -> Result<Option<Control>> {
+        let path = self.control_file();
+        let mut words = [[0; 8]; 5];
+        let read = regular_file::open(&path)
+            .and_then(|mut file| file.read_exact(words.as_flattened_mut()));
+        let found = regular_file::if_exists(read).map_err(cannot("read", &path))?;
+
+        let [system_id, _versions, _state, _time, checkpoint] = words.map(u64::from_ne_bytes);
+        Ok(found.map(|()| Control { system_id, checkpoint }))
+    }
+
     pub(super) fn system_id(&self) -> Result<Option<u64>> {
-        let control = self.data.join("global/pg_control");
-        let mut id = [0; 8];
-        let read = regular_file::open(&control).and_then(|mut file| file.read_exact(&mut id));
-        let found = regular_file::if_exists(read).map_err(cannot("read", &control))?;
-        Ok(found.map(|()| u64::from_ne_bytes(id)))
+        Ok(self.control()?.map(|control| control.system_id))
     }
 
     pub(super) fn free_bytes(&self) -> Result<u64> {

@@ -27,7 +27,7 @@ pub(crate) fn make_ordinary(name: &str) -> Result<()> {
     if !instance.drop_in().exists() {
         return setup::uninstall(&instance, &places);
     }
-    let record = record::of_database(&instance, places.system_id()?)?;
+    let record = record::of_database(&instance, &places)?;
     if record.is_some_and(|record| record.state == RecordState::Copying) {
         return Err("its copy is incomplete".to_owned());
     }

@@ -26,6 +26,14 @@ pub(super) struct ServerState {
     pub(super) in_force: Values,
     /// The values that a reload would bring into force.
     pub(super) in_files: Values,
+    /// A hash of the password and the rights of the replication role.
+    pub(super) role_digest: Option<String>,
+    /// A mistake because of which the server reads none of its files again.
+    pub(super) file_error: Option<String>,
+    /// A replication slot that keeps WAL, and that nobody is using.
+    idle_slot: Option<String>,
+    /// Whether this standby has WAL from its time as the primary that it will never archive.
+    has_unarchived_wal: bool,
     /// A role or a database whose commits do not wait for the standby.
     lax_owner: Option<String>,
     has_tablespace: bool,
@@ -51,6 +59,10 @@ impl ServerState {
         if let Some(role) = &self.impostor {
             return Some(format!("the role {role} replicates under the name of cman's standby"));
         }
+        // After a promotion, its commits would keep waiting for the partner.
+        if self.is_standby && self.file_error.is_some() {
+            return self.reload_problem();
+        }
         if self.is_paused {
             return Some("its replay is paused; run `SELECT pg_wal_replay_resume()`".to_owned());
         }
@@ -66,9 +78,35 @@ impl ServerState {
             .or_else(|| settings::unsafe_setting(&self.in_force))
     }
 
-    /// Both servers would give the same warnings, so only the primary does.
+    fn reload_problem(&self) -> Option<String> {
+        Some(format!("PostgreSQL cannot read its settings: {}", self.file_error.as_ref()?))
+    }
+
     pub(super) fn warnings(&self) -> Vec<String> {
+        if self.is_standby { self.warnings_of_standby() } else { self.warnings_of_primary() }
+    }
+
+    /// These are about what a former primary has left behind.
+    fn warnings_of_standby(&self) -> Vec<String> {
         let mut warnings = Vec::new();
+        if let Some(slot) = &self.idle_slot {
+            warnings.push(format!(
+                "the unused replication slot {slot} fills its disk; run \
+                 `SELECT pg_drop_replication_slot('{slot}')` there"
+            ));
+        }
+        if self.has_unarchived_wal {
+            warnings.push(
+                "it has WAL that is missing from the archive; set `archive_mode = always`, as \
+                 cman-postgresql-pair(7) explains"
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+
+    fn warnings_of_primary(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.reload_problem());
         if let Some(owner) = &self.lax_owner {
             warnings.push(format!(
                 "{owner} has a lower `synchronous_commit`, so a failover can lose its last commits"
@@ -77,7 +115,7 @@ impl ServerState {
         if self.has_tablespace {
             warnings.push("it has a tablespace, so its standby cannot be copied anew".to_owned());
         }
-        if self.is_standby { Vec::new() } else { warnings }
+        warnings
     }
 
     /// The parts of a reading that come from the server alone.

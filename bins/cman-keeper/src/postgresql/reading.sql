@@ -25,6 +25,16 @@ SELECT json_build_object(
     'in_files', (
         SELECT coalesce(json_object_agg(lower(name), setting ORDER BY seqno), '{}')
         FROM pg_file_settings WHERE lower(name) = ANY (:'names'::text[])),
+    'role_digest', (SELECT md5(pg_authid::text) FROM pg_authid WHERE rolname = :'role'),
+    'file_error', (
+        SELECT min(format('%s in line %s of %s', error, sourceline, sourcefile))
+        FROM pg_file_settings WHERE error <> 'setting could not be applied'),
+    'idle_slot', (
+        SELECT min(slot_name::text) FROM pg_replication_slots
+        WHERE NOT active AND restart_lsn IS NOT NULL),
+    'has_unarchived_wal', CASE WHEN pg_is_in_recovery() AND current_setting('archive_mode') = 'on'
+        THEN EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready')
+        ELSE false END,
     'lax_owner', (
         SELECT min(coalesce('the role ' || rolname, 'the database ' || datname, 'every role'))
         FROM pg_db_role_setting

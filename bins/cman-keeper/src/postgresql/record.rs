@@ -5,7 +5,10 @@
 //! `.conf`. The record has such a name only in the state `Alone`, and then clears the synchronous
 //! standby. So commits can never stop waiting for the standby before that is stored.
 
-use super::{Result, cannot, instance::Instance};
+use super::{
+    Result, cannot,
+    instance::{Control, Instance, Places},
+};
 use cman_io::{regular_file, replace_file};
 use cman_service::postgresql::{
     Record, RecordState,
@@ -13,10 +16,12 @@ use cman_service::postgresql::{
 };
 use std::{
     fs::{self, File},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 const HEADING: &str = "# cman record 1";
+/// Has the last checkpoint that the copy was seen to reach while it had the mark.
+const CHECKPOINT_FILE: &str = "checkpoint";
 
 /// A record, together with the database that it is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,14 +69,49 @@ pub(super) fn read(instance: &Instance) -> Result<Option<Stored>> {
     Ok(found)
 }
 
-/// The record, if it is about the database with this system id. While a copy is being made, there
-/// may be no database.
-pub(super) fn of_database(instance: &Instance, system_id: Option<u64>) -> Result<Option<Record>> {
-    let matches = |stored: &Stored| match system_id {
-        Some(system_id) => stored.system_id == system_id,
-        None => stored.record.state == RecordState::Copying,
-    };
-    Ok(read(instance)?.filter(matches).map(|stored| stored.record))
+/// The record, if it is about the database in the data directory. While a copy is being made, there
+/// may be none.
+pub(super) fn of_database(instance: &Instance, places: &Places) -> Result<Option<Record>> {
+    let Some(Stored { record, system_id }) = read(instance)? else { return Ok(None) };
+    Ok(match places.control()? {
+        None if record.state == RecordState::Copying => Some(record),
+        None => None,
+        Some(control) if control.system_id != system_id => None,
+        // The mark vouches for the directory that had it, and not for a backup of that.
+        Some(control)
+            if record.state.is_mark() && control.checkpoint < noted_checkpoint(instance) =>
+        {
+            Some(Record { generation: Record::RESTORED, ..record })
+        }
+        Some(_) => Some(record),
+    })
+}
+
+fn noted_checkpoint(instance: &Instance) -> u64 {
+    let text = fs::read_to_string(instance.own_directory.join(CHECKPOINT_FILE));
+    text.unwrap_or_default().trim().parse().unwrap_or(0)
+}
+
+/// Notes how far the data directory has come, so that an older one cannot take its place.
+pub(super) fn note_checkpoint(instance: &Instance, places: &Places) -> Result<()> {
+    let Some(Control { checkpoint, .. }) = places.control()? else { return Ok(()) };
+    // The first start of a backup goes back to the checkpoint with which the backup began.
+    if checkpoint <= noted_checkpoint(instance) || places.data.join("backup_label").exists() {
+        return Ok(());
+    }
+
+    // After a power cut, the note must not be ahead of the data.
+    let control = places.control_file();
+    regular_file::open(&control)
+        .and_then(|file| file.sync_all())
+        .map_err(cannot("sync", &control))?;
+    let path = instance.own_directory.join(CHECKPOINT_FILE);
+    replace_file::write(&path, format!("{checkpoint}\n").as_bytes(), 0o644)
+        .map_err(cannot("write", &path))
+}
+
+fn remove_file(path: &Path) -> Result<()> {
+    regular_file::if_exists(fs::remove_file(path)).map(drop).map_err(cannot("remove", path))
 }
 
 /// Waits until the record is on the disk as it is seen now.
@@ -87,6 +127,10 @@ pub(super) fn sync(instance: &Instance) -> Result<()> {
 
 pub(super) fn set_state(instance: &Instance, state: RecordState) -> Result<()> {
     let old = read(instance)?.ok_or("its record has disappeared")?.record.state;
+    if state == RecordState::Copying {
+        // A rewind takes the checkpoint back.
+        remove_file(&instance.own_directory.join(CHECKPOINT_FILE))?;
+    }
     let path = file(instance, state);
     fs::rename(file(instance, old), &path).map_err(cannot("store", &path))?;
     sync(instance)
@@ -108,8 +152,9 @@ pub(super) fn store(instance: &Instance, new: Stored) -> Result<()> {
 
 pub(super) fn remove(instance: &Instance) -> Result<()> {
     for path in RecordState::ALL.map(|state| file(instance, state)) {
-        regular_file::if_exists(fs::remove_file(&path)).map_err(cannot("remove", &path))?;
+        remove_file(&path)?;
     }
+    remove_file(&instance.own_directory.join(CHECKPOINT_FILE))?;
     sync(instance)
 }
 

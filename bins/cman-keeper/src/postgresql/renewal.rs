@@ -82,6 +82,23 @@ impl Renewal<'_> {
         system_id.ok_or_else(|| unreachable(cause_in(&output)))
     }
 
+    /// A server that lacks room or a library has a whole copy, which a repair would only endanger.
+    fn ensure_data_is_at_fault(&self) -> Result<()> {
+        let Self { instance, places, .. } = *self;
+        if places.free_bytes()? < REWIND_ROOM_BYTES_MIN {
+            return Err(format!("the disk of {} is full", places.data.display()));
+        }
+        if Postmaster::find(instance, places).is_some() {
+            return Ok(());
+        }
+        // To compute this value, PostgreSQL does the part of a start that precedes the recovery. Of
+        // the data, that reads only the control file.
+        match instance.setting("shared_memory_size") {
+            Err(problem) if !problem.contains("control") => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
     /// If the rewind itself fails, that is no error: the record then calls for a new copy.
     pub(super) fn rewind(&self) -> Result<()> {
         let Self { instance, places, .. } = *self;
@@ -89,10 +106,7 @@ impl Renewal<'_> {
             return Err("the two nodes have different databases".to_owned());
         }
 
-        // A copy that has only run out of room is still whole, and a rewind would damage it.
-        if places.free_bytes()? < REWIND_ROOM_BYTES_MIN {
-            return Err(format!("the disk of {} is full", places.data.display()));
-        }
+        self.ensure_data_is_at_fault()?;
 
         // This also keeps systemd from starting the server.
         record::set_state(instance, RecordState::Copying)?;
@@ -186,7 +200,7 @@ impl Renewal<'_> {
         let Self { instance, places, replication, .. } = *self;
         let generation = replication.generation;
         let present_id = places.system_id()?;
-        let record = record::of_database(instance, present_id)?;
+        let record = record::of_database(instance, places)?;
         let is_ours =
             present_id.is_some() && record.is_some_and(|old| old.generation == generation);
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::child::Stream;
 use cman_io::{clock, regular_file};
+use cman_service::units::{BLOCK_LIST_FILE, BlockList};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, OpenOptions},
@@ -112,6 +113,15 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<()> {
     owner::run(command.args(arguments), Stream::Errors, TOOL_TIMEOUT * 2, None).map(drop)
 }
 
+/// The unit is blocked if it has belonged to an ordinary service (KP-15).
+pub(super) fn ensure_unblocked(instance: &Instance) -> Result<()> {
+    let blocks = BlockList::parse(&fs::read_to_string(BLOCK_LIST_FILE).unwrap_or_default());
+    if blocks.blocks(&instance.unit) {
+        return Err(format!("{0} is blocked; see `cman service unblock {0}`", instance.unit));
+    }
+    Ok(())
+}
+
 /// Has systemd start the server, and does not wait for that.
 pub(super) fn start(instance: &Instance) -> Result<()> {
     // systemd refuses to start a unit that has failed several times in a row.
@@ -177,7 +187,11 @@ pub(super) fn promote(session: &mut Session) -> Result<bool> {
 
     while session.query("SELECT pg_is_in_recovery();", TOOL_TIMEOUT)? == "t" {
         if clock::now() >= end {
-            return Ok(false);
+            // A query on the standby can hold up the rest of the replay for any time.
+            let end_queries = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+                WHERE backend_type = 'client backend' AND xact_start IS NOT NULL \
+                AND pid <> pg_backend_pid() AND pg_is_in_recovery();";
+            return session.query(end_queries, TOOL_TIMEOUT).map(|_| false);
         }
         thread::sleep(POLL_INTERVAL);
     }

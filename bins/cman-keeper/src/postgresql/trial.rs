@@ -6,7 +6,7 @@ use super::{
     owner,
     reading::ServerState,
     record,
-    server::Postmaster,
+    server::{self, Postmaster},
     session::Session,
 };
 use crate::child::Stream;
@@ -14,16 +14,22 @@ use cman_service::{
     inquiry::Line,
     postgresql::{
         InstanceFacts, RecordState,
-        settings::{self, REQUIRED, Values},
+        settings::{self, LOCAL_ACCESS_RULE, REQUIRED, Values},
     },
-    units::{BLOCK_LIST_FILE, BlockList},
 };
 use cman_types::hash::fnv_1a;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
-use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command};
+use std::{
+    fs::{self, DirEntry},
+    os::unix::fs::MetadataExt,
+    path::Path,
+    process::Command,
+};
 
 /// One sender for the standby, two for a new copy, and one for a connection that has died.
 const WAL_SENDERS_MIN: u64 = 4;
+/// PostgreSQL keeps the ids below this one for its own objects.
+const FIRST_USER_ID: u32 = 16384;
 
 /// Returns the obstacles, the remarks, and the facts that the two nodes have to compare.
 pub(crate) fn try_out(name: &str, is_source: bool) -> Result<Vec<Line>> {
@@ -36,10 +42,7 @@ pub(crate) fn try_out(name: &str, is_source: bool) -> Result<Vec<Line>> {
 
     let mut problems = setting_problems(&instance)?;
     problems.extend(layout_problem(&instance, &places, is_source));
-    let blocks = BlockList::parse(&fs::read_to_string(BLOCK_LIST_FILE).unwrap_or_default());
-    if blocks.blocks(&instance.unit) {
-        problems.push(format!("{0} is blocked; see `cman service unblock {0}`", instance.unit));
-    }
+    problems.extend(server::ensure_unblocked(&instance).err());
 
     let mut lines = Vec::new();
     if is_source {
@@ -47,6 +50,11 @@ pub(crate) fn try_out(name: &str, is_source: bool) -> Result<Vec<Line>> {
             Ok(remarks) => lines.extend(remarks.into_iter().map(Line::Remark)),
             Err(problem) => problems.push(problem),
         }
+    }
+    if is_source && instance.setting("archive_mode")? == "on" {
+        let remark = "with `archive_mode = on`, a failover can leave a gap in the archive; see \
+                      cman-postgresql-pair(7)";
+        lines.push(Line::Remark(remark.to_owned()));
     }
     lines.extend(problems.into_iter().map(Line::Obstacle));
     lines.push(Line::Database(facts(&instance, &places)?));
@@ -113,8 +121,8 @@ fn layout_problem(instance: &Instance, places: &Places, is_source: bool) -> Opti
 
 /// Fails unless the instance has a database that can be the first primary. Returns remarks.
 fn examine_source(instance: &Instance, places: &Places) -> Result<Vec<String>> {
-    let system_id = places.system_id()?.ok_or("it has no database")?;
-    let record = record::of_database(instance, Some(system_id))?;
+    places.system_id()?.ok_or("it has no database")?;
+    let record = record::of_database(instance, places)?;
     if record.is_some_and(|record| record.state == RecordState::Copying) {
         return Err("its copy is incomplete".to_owned());
     }
@@ -129,7 +137,9 @@ fn examine_source(instance: &Instance, places: &Places) -> Result<Vec<String>> {
     let mut session = Session::open(instance, &server)?;
     let any_generation = 0;
     let own = settings::own(any_generation, "");
-    let state = ServerState::read(&mut session, any_generation, &own)?;
+    let state = ServerState::read(&mut session, any_generation, &own).map_err(|problem| {
+        format!("{problem}; cman logs in with the rule `{LOCAL_ACCESS_RULE}` in pg_hba.conf")
+    })?;
     if state.is_standby {
         return Err("PostgreSQL is a standby here; name the primary with `--from`".to_owned());
     }
@@ -159,7 +169,19 @@ fn facts(instance: &Instance, places: &Places) -> Result<InstanceFacts> {
         port: places.port,
         data_directory: places.data.display().to_string(),
         data_bytes: size.split_whitespace().next().and_then(|bytes| bytes.parse().ok()),
+        has_user_data: has_user_data(places),
         free_bytes: places.free_bytes()?,
         access_rules: fnv_1a(&settings::with_access_rules(&rules, &[])),
+    })
+}
+
+/// The directories of databases and the files of tables are named by their ids.
+fn has_user_data(places: &Places) -> bool {
+    let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
+    let is_users = |entry: &DirEntry| {
+        entry.file_name().to_string_lossy().parse().is_ok_and(|id: u32| id >= FIRST_USER_ID)
+    };
+    entries(&places.data.join("base")).any(|database| {
+        is_users(&database) || entries(&database.path()).any(|file| is_users(&file))
     })
 }

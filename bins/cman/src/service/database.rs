@@ -241,8 +241,9 @@ impl Services<'_> {
         let unblock = format!("`cman service unblock {}`", postgresql_unit(instance));
         let Some(heir) = heir else {
             answer.messages.push(format!(
-                "No copy is known to have every commit, so both stay read-only. Run {unblock} on \
-                 the node whose copy is to live on."
+                "No running node is known to have every commit, so both copies stay read-only. A \
+                 node that is off may have the latest one. Run {unblock} on the node whose copy is \
+                 to live on."
             ));
             return Ok(answer);
         };

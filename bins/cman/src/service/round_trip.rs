@@ -89,6 +89,7 @@ impl Services<'_> {
             return Err(Failure::new(sentence, [unable, skipped].concat().join("\n")));
         }
 
+        self.tell(self.compare_access_rules(service, &config, home)?);
         let names = standbys.iter().map(|&node| snapshot.name(node)).collect::<Vec<_>>().join(", ");
         let back = snapshot.name(home);
         confirm(&format!(

@@ -14,6 +14,9 @@ use cman_types::secret::HIDDEN;
 use core::ops::Range;
 use std::collections::BTreeMap;
 
+/// Debian's unit that starts and stops all instances of PostgreSQL.
+const ALL_DATABASES: &str = "postgresql.service";
+
 /// Records which service or node owns each resource that has been read so far.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
@@ -22,6 +25,8 @@ pub(super) struct Owners {
     all: BTreeMap<(&'static str, String), String>,
     /// The description of the service that is being read.
     pub(super) claimant: String,
+    /// Whether an earlier service replicates PostgreSQL, and so has claimed [`ALL_DATABASES`].
+    has_database: bool,
 }
 
 impl Owners {
@@ -81,7 +86,12 @@ impl Owners {
         match step {
             Step::Unit(unit) => self.claim("unit", unit, span, findings),
             Step::Drbd(resource) => self.claim("DRBD resource", resource, span, findings),
-            Step::Postgresql(name) => self.claim("unit", &postgresql_unit(name), span, findings),
+            Step::Postgresql(name) => {
+                self.claim("unit", &postgresql_unit(name), span, findings);
+                if !core::mem::replace(&mut self.has_database, true) {
+                    self.claim("unit", ALL_DATABASES, span, findings);
+                }
+            }
             Step::Mount(mount) => {
                 self.check_nesting(&mount.directory, span, findings);
                 self.claim("device", &mount.device, span, findings);

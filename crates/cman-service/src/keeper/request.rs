@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     copies::Replica,
+    postgresql,
     reports::{Holder, Reports},
 };
 use cman_config::{Config, ServiceConfig, Step};
@@ -225,10 +226,14 @@ impl Service {
             return Some(ServiceReport::ForeignUse(how.to_owned()));
         }
 
+        // A database that is restarting after a failure says less than that failure does.
+        let has_just_failed = self.back_off.obstacle().is_some()
+            && self.database().is_some_and(postgresql::Replica::is_coming_back);
+        let replica = if has_just_failed { None } else { self.replica.as_ref() };
         let obstacles = [
             self.assignment.plan().and_then(|plan| plan.obstacle.clone()),
             self.units.last().and_then(|observation| observation.obstacle.clone()),
-            self.replica.as_ref().and_then(Replica::obstacle).map(Reason::from),
+            replica.and_then(Replica::obstacle).map(Reason::from),
             self.storage.read_problem().map(Reason::from),
             self.network_problem.as_ref().map(|problem| problem.text.as_str().into()),
             self.has_shortage(now).then(|| shortage::PROBLEM.into()),

@@ -49,7 +49,7 @@ impl Subject<'_> {
             .advising("", override_command(name, node)),
             _ => alarm(format!(
                 "service {name} waits, because only {partner} is known to have every commit. Start \
-                 {partner} and its PostgreSQL, and nothing is lost. To go on with the copy on \
+                 {partner} and its cman, and nothing is lost. To go on with the copy on \
                  {node} now, and lose whatever it lacks, run"
             ))
             .advising("", override_command(name, node)),

@@ -44,6 +44,12 @@ pub struct Record {
     pub state: RecordState,
 }
 
+impl Record {
+    /// The generation of a copy whose data directory was replaced by an older one. No service has
+    /// it.
+    pub const RESTORED: u64 = 0;
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum RecordState {
     /// Commits do not wait for the partner, so only this copy is sure to have them all.
@@ -156,6 +162,8 @@ pub struct InstanceFacts {
     pub data_directory: String,
     /// The size of the data directory; `None` if there is none.
     pub data_bytes: Option<u64>,
+    /// Whether anybody has created a table or a database there.
+    pub has_user_data: bool,
     /// The free space beside it.
     pub free_bytes: u64,
     /// A hash of `pg_hba.conf`.

@@ -107,6 +107,18 @@ impl Replica {
         self.state().is_some_and(RecordState::is_mark)
     }
 
+    /// Whether the record has a later generation than the configuration, which must then come from
+    /// a backup (PG-08).
+    pub(super) fn is_ahead_of_configuration(&self) -> bool {
+        let record = self.last().and_then(|reading| reading.record);
+        record.is_some_and(|record| record.generation > self.generation())
+    }
+
+    /// Whether this copy contradicts a mark of the partner.
+    pub(super) fn claims_last_write(&self) -> bool {
+        self.has_mark() || self.is_ahead_of_configuration()
+    }
+
     pub(super) fn is_contested(&self) -> bool {
         self.has_mark() && self.contested_in == Some(self.generation())
     }
@@ -298,7 +310,7 @@ impl Replica {
         if !self.synchrony.is_leaving()
             && let Some(reason) = self.reason_to_go_alone(service)
         {
-            self.locks.log(format!("continues without a standby: {reason}"));
+            self.locks.log(format!("is about to go on without a standby: {reason}"));
             self.synchrony.begin_leaving(self.wall_seconds);
         }
         if self.synchrony.awaits_seizure() {
@@ -310,7 +322,7 @@ impl Replica {
     /// lacks (PG-07).
     pub(super) fn has_source(&self) -> bool {
         let partner = self.locks.partner;
-        partner.is_source && partner.generation == self.generation() && !self.has_mark()
+        partner.is_source && partner.generation == self.generation() && !self.claims_last_write()
     }
 
     fn next_task(&mut self, now: Instant, service: ServiceStanding) -> Option<Task> {
@@ -388,6 +400,9 @@ impl Replica {
         let partner = self.locks.pair().map_or("", |pair| &pair.partner_name);
         let news = match task {
             Task::FinishPairing => Some(format!("{partner} has every commit, and is its standby")),
+            Task::Stop { .. } if self.role() == Role::Primary && !self.was_promoted => {
+                Some("stops a primary that it has not promoted".to_owned())
+            }
             Task::Rewind => Some(format!("its copy cannot follow {partner}, and is being rewound")),
             Task::Copy => Some(format!("copying the database from {partner}")),
             _ => None,

@@ -1,7 +1,7 @@
 //! What a node tells its service, its partner and the operator about its copy of a PostgreSQL
 //! database (PG-10).
 
-use super::{RecordState, Replica, Role, Task};
+use super::{Record, RecordState, Replica, Role, Task};
 use crate::copies::{Report, ServiceStanding};
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
 
@@ -26,6 +26,14 @@ impl Replica {
         Some(match (self.state(), reading.role) {
             _ if self.is_being_repaired() => format!("its copy is being renewed from {partner}"),
             (None, _) if reading.record.is_none() => "it has no copy of the database".to_owned(),
+            (None, _)
+                if reading.record.is_some_and(|record| record.generation == Record::RESTORED) =>
+            {
+                "its data directory was replaced by an older one".to_owned()
+            }
+            (None, _) if self.is_ahead_of_configuration() => {
+                "its copy is newer than the configuration, which comes from a backup".to_owned()
+            }
             (None, _) => "its copy was given up".to_owned(),
             (Some(RecordState::Copying), _) => "its copy is incomplete".to_owned(),
             (_, Role::Down | Role::Starting) if self.repair.keeps_failing_to_start() => {
@@ -75,8 +83,8 @@ impl Replica {
         let mut warnings = Vec::new();
         if is_active && self.is_contested() {
             warnings.push(
-                "both nodes claim to have written last, so one was restored from a snapshot; see \
-                 cman-postgresql-pair(7)"
+                "both nodes claim to have written last, so a disk or the configuration was \
+                 restored; see cman-postgresql-pair(7)"
                     .to_owned(),
             );
         }
@@ -109,11 +117,12 @@ impl Replica {
 
         let is_incomplete =
             reading.record.is_none_or(|record| record.state == RecordState::Copying);
+        // Without its keeper, the partner never confirms this copy, however well that follows.
+        let is_following =
+            reading.is_streaming && self.locks.partner.generation == self.generation();
         let is_catching_up = self.failed.is_none()
             && reading.problem.is_none()
-            && (reading.is_streaming
-                || reading.role == Role::Starting
-                || self.repair.is_coming_up());
+            && (is_following || reading.role == Role::Starting || self.repair.is_coming_up());
         if is_incomplete {
             CopyState::Incomplete
         } else if self.state().is_none() {
@@ -149,7 +158,7 @@ impl Replica {
         Some(Report {
             copy,
             confirms: self.synchrony.confirms,
-            has_mark: self.has_mark(),
+            has_mark: self.claims_last_write(),
             generation: self.generation(),
             is_source,
             has_failed: self.failed.is_some()

@@ -45,6 +45,9 @@ pub const REQUIRED: [(&str, &[&str]); 10] = [
 /// acknowledge a commit without its synchronous standby. Later major versions all have that fix.
 const FIRST_SAFE_VERSIONS: [(u32, u32); 3] = [(15, 13), (16, 9), (17, 5)];
 
+/// The rule of `pg_hba.conf` by which the keeper and the health check log in.
+pub const LOCAL_ACCESS_RULE: &str = "local postgres postgres peer";
+
 /// This ends each line of `pg_hba.conf` that cman has written.
 const ACCESS_RULE_END: &str = "# written by cman";
 
@@ -155,6 +158,9 @@ pub fn check_version(output: &str) -> Result<(), String> {
 #[must_use]
 pub fn with_access_rules(file: &[u8], addresses: &[IpAddr]) -> Vec<u8> {
     let mut result = Vec::new();
+    if !addresses.is_empty() {
+        result.extend(format!("{LOCAL_ACCESS_RULE} {ACCESS_RULE_END}\n").bytes());
+    }
     for address in addresses {
         let prefix = if address.is_ipv4() { 32 } else { 128 };
         let rule = format!("hostssl replication,postgres {ROLE} {address}/{prefix} scram-sha-256");

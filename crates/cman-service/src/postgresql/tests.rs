@@ -265,7 +265,33 @@ fn removing_the_access_rules_restores_the_file_byte_for_byte() {
 
     let changed = settings::with_access_rules(original, &addresses);
 
-    assert!(changed.starts_with(b"hostssl replication,postgres cman_replication 10.77.0.1/32 "));
+    let text = String::from_utf8_lossy(&changed);
+    assert!(text.contains("\nhostssl replication,postgres cman_replication 10.77.0.1/32 "));
     assert_eq!(settings::with_access_rules(&changed, &addresses), changed);
     assert_eq!(settings::with_access_rules(&changed, &[]), original);
+}
+
+/// PG-08
+#[test]
+fn a_copy_that_is_newer_than_the_configuration_is_kept_and_disputes_the_mark_of_its_partner() {
+    let state = RecordState::Paired;
+    let mut fixture = Fixture::new(Some(Record { generation: GENERATION + 1, state }));
+    fixture.see(PartnerView { has_mark: Some(true), is_source: true, ..view() });
+
+    fixture.run(60);
+
+    assert_eq!(fixture.tasks, [Task::Stop { is_orderly: true }]);
+    assert!(fixture.replica.report(fixture.service).unwrap().has_mark);
+}
+
+/// PG-10
+#[test]
+fn a_standby_is_not_catching_up_while_the_keeper_of_its_partner_is_gone() {
+    let mut fixture = Fixture::standby(RecordState::Paired);
+    fixture.server.is_streaming = true;
+    fixture.run(10);
+    assert_eq!(fixture.copy_state(), CopyState::OutOfDate);
+
+    fixture.see(view());
+    assert_eq!(fixture.copy_state(), CopyState::Resynchronizing);
 }

@@ -62,20 +62,49 @@ impl Services<'_> {
             ));
         };
 
-        if from.facts.access_rules != to.facts.access_rules {
+        remarks.extend(different_access_rules(&from, &to));
+        if to.facts.has_user_data {
             remarks.push(format!(
-                "Warning: pg_hba.conf differs, so {} may refuse the clients of {}.",
-                to.node, from.node
+                "Warning: {} has data of its own, which is set aside as {}.foreign-NUMBER.",
+                to.node, to.facts.data_directory
             ));
         }
         self.tell(remarks);
         Ok(changes(instance, &from, &to))
+    }
+
+    /// Returns a warning if the service has a database whose standby admits other clients than the
+    /// primary does. No move would show that.
+    pub(in crate::service) fn compare_access_rules(
+        &self,
+        service: &ServiceConfig,
+        config: &Config,
+        primary: NodeId,
+    ) -> Result<Option<String>, Failure> {
+        let Some(instance) = service.postgresql() else { return Ok(None) };
+        let question = Question::Database { instance: instance.to_owned(), source: primary.get() };
+        let mut answers = inquiry::ask(self.common, &service.nodes, &question)?;
+
+        let [from, to] = [primary, service.partner_of(primary).unwrap_or(primary)].map(|id| {
+            let Line::Database(facts) = answers.remove(&id)?.pop()? else { return None };
+            Some(Side { node: config.node_name(id), facts })
+        });
+        Ok(from.zip(to).and_then(|(from, to)| different_access_rules(&from, &to)))
     }
 }
 
 struct Side {
     node: String,
     facts: InstanceFacts,
+}
+
+fn different_access_rules(from: &Side, to: &Side) -> Option<String> {
+    (from.facts.access_rules != to.facts.access_rules).then(|| {
+        format!(
+            "Warning: pg_hba.conf differs, so {} may refuse the clients of {}.",
+            to.node, from.node
+        )
+    })
 }
 
 fn mismatches(from: &Side, to: &Side) -> Vec<String> {
@@ -87,6 +116,12 @@ fn mismatches(from: &Side, to: &Side) -> Vec<String> {
         problems.push(format!(
             "it has the port {} on {}, and {} on {}",
             from.facts.port, from.node, to.facts.port, to.node
+        ));
+    }
+    if to.facts.has_user_data && !from.facts.has_user_data {
+        problems.push(format!(
+            "the database on {} is empty, and the one on {1} is not; use `--from {1}`",
+            from.node, to.node
         ));
     }
     let needed = from.facts.data_bytes.unwrap_or_default();

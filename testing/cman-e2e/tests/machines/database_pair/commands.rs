@@ -46,9 +46,12 @@ fn a_refusal_or_a_failure_leaves_both_databases_as_they_were() -> Result<()> {
 
         let after = machines.run_on(&PAIR, FINGERPRINT)?;
         ensure!(before == after, "the files have changed from {before:#?} to {after:#?}");
-        for server in PAIR {
+        for server in [2, 1] {
             let write = "CREATE TABLE first (); SELECT to_regrole('cman_replication')";
             ensure!(database.query_on(server, write)?.is_empty(), "n{server} has kept the role");
+            if server == 2 {
+                ensure_refused(database, "the database on n1 is empty, and the one on n2 is not")?;
+            }
         }
         database.start_pair()
     })
@@ -97,7 +100,8 @@ fn the_commands_for_services_and_nodes_work() -> Result<()> {
 fn a_copy_that_was_made_writable_outside_of_the_pair_is_replaced_and_kept() -> Result<()> {
     with_pair(TieBreaker::Witness, |database| {
         let machines = &database.machines;
-        machines.run(1, "cman --yes service remove db")?;
+        machines.run(1, "cp /etc/cluster/cluster.conf old.conf; cman --yes service remove db")?;
+        machines.run(1, "! cman --yes config apply old.conf && ! cman service show db")?;
 
         // Both copies are now on the same timeline, so a rewind would find no difference.
         machines.run(2, "cman --yes service unblock postgresql@17-main")?;

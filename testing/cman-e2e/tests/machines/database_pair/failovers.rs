@@ -154,3 +154,26 @@ fn a_standby_does_not_count_until_the_checkpointer_has_made_commits_wait() -> Re
         database.restore_power(1)
     })
 }
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_backup_in_place_of_the_only_current_copy_is_not_promoted() -> Result<()> {
+    with_pair(TieBreaker::ThirdNode, |database| {
+        let machines = &database.machines;
+        database.outage(|| database.cut_power(1))?;
+        machines
+            .run(2, &format!("runuser -u postgres -- pg_basebackup -c fast -D {DATA}.backup"))?;
+        database.wait_for_row()?;
+
+        let restore = format!(
+            "cman maintenance begin --service db --for 5m; systemctl stop postgresql@17-main; sleep 2
+            mv {DATA} {DATA}.good; mv {DATA}.backup {DATA}; cman maintenance end || true"
+        );
+        machines.run(2, &restore)?;
+        database.restore_power(1)?;
+        wait_for_status(database, 1, "its data directory was replaced by an older one")?;
+        ensure!(database.holder().is_err(), "a copy that lacks rows was promoted");
+
+        machines.run(2, &format!("rm -r {DATA}; mv {DATA}.good {DATA}")).map(drop)
+    })
+}

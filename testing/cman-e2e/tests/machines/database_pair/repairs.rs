@@ -77,6 +77,7 @@ fn a_diverged_copy_is_rewound_and_an_outdated_one_is_copied() -> Result<()> {
 fn a_power_cut_during_the_first_copy_leads_to_another_one() -> Result<()> {
     with_cluster(TieBreaker::ThirdNode, |database| {
         let machines = &database.machines;
+        database.query_on(1, "CREATE TABLE only_on_n1 ()")?;
         database.query_on(2, "CREATE TABLE only_on_n2 ()")?;
         hang_once(database, 2, "pg_basebackup", &format!("{DATA}.cman-incomplete/PG_VERSION"))?;
         machines.run(1, &format!("systemd-run --unit add {ADD} --timeout 5m"))?;
