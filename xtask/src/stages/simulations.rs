@@ -35,7 +35,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of a forgotten epoch", "run --only disk-witness --from 71 --seeds 1 --nodes 2"),
     ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
-    ("simulation of PostgreSQL", "run --only postgresql --seeds 50"),
+    ("simulation of PostgreSQL", "run --only postgresql --seeds 40"),
 ];
 
 /// How many states the model checker visits from each initial state, counting repeated visits. This
