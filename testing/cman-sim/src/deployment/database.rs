@@ -94,6 +94,14 @@ impl Deployment<'_> {
             return Ok(());
         };
 
+        // A copy is repaired only from a running primary (PG-07), so the service has to be started.
+        if !service.enabled && self.missing_standby(on).is_some() {
+            let is_enabled = true;
+            self.edit(on, &format!("service start {}", service.name), |file| {
+                cman_edit::enable_service(file, &service.name, is_enabled)
+            })?;
+        }
+
         for (host, partner) in [(first, second), (second, first)] {
             let is_out_of_date = self.shown_copy(on, host).state == CopyState::OutOfDate;
             let Keepers { database: Some(database), machines, .. } = &mut self.keepers else {
