@@ -5,12 +5,15 @@
 //! freeze it and break its disk without harming the rest of the machine.
 
 use super::Setup;
-use crate::trial::{inspection::OWN_NAME, storage::Storage};
+use crate::trial::{inspection::OWN_NAME, servers::WAIT_MAX, storage::Storage};
 use anyhow::{Context, Result};
 use std::time::Duration;
 
 /// The witness in the guide.
 const EXAMPLE_WITNESS: &str = "file:///mnt/nas/pair";
+
+/// Succeeds if the configuration has a witness that has passed the tests of `cman witness add`.
+const HAS_WITNESS: &str = "grep '<witness' /etc/cluster/cluster.conf | grep -v trial=";
 
 /// Removes the database with all that cman has stored about it, and creates the empty one of the
 /// package on a new file system. It needs the variables `disk`, `label` and `mount_point`.
@@ -27,8 +30,8 @@ pg_createcluster 17 main
 systemctl enable postgresql
 systemctl start postgresql@17-main"#;
 
-/// The machines need not be able to log in to each other. So in place of `ssh`, this prints a script
-/// that has the same effect, which the trial then runs on the other machine.
+/// The machines need not be able to log in to each other. So in place of `ssh`, this prints a
+/// script that has the same effect, which the trial then runs on the other machine.
 const RELAYED_SSH: &str = r#"ssh() {
     shift; echo "base64 --decode <<END | gunzip | $*"; gzip | base64; echo END
 }"#;
@@ -87,14 +90,25 @@ impl Setup<'_> {
     fn add_tie_breaker(&self) -> Result<()> {
         let servers = self.servers;
         if let Some(witness) = &servers.settings().witness {
-            let [add] = self.blocks("A witness")?;
-            self.run_block(1, &add.script.replace(EXAMPLE_WITNESS, witness))?;
-            return self.set_witness_poll();
+            return self.add_witness(witness);
         }
         let [invite, join] = self.blocks("A third node")?;
         let invitation = self.run_block(1, &invite.script.replace("n3", servers.name(3)))?;
         self.join([3], join, &invitation)?;
         self.await_members(3)
+    }
+
+    fn add_witness(&self, witness: &str) -> Result<()> {
+        let servers = self.servers;
+        let [add] = self.blocks("A witness")?;
+        let added = self.run_block(1, &add.script.replace(EXAMPLE_WITNESS, witness));
+        // A slow machine may not keep up with the polling that the command has chosen. The command
+        // then fails, but leaves the witness in place, and the trial's own period follows anyway.
+        if servers.settings().witness_poll.is_none() || servers.run(1, HAS_WITNESS).is_err() {
+            added?;
+        }
+        self.set_witness_poll()?;
+        servers.retry(WAIT_MAX, || servers.run(1, "cman witness status")).map(drop)
     }
 
     fn copy_settings(&self, from: usize, to: usize) -> Result<()> {
