@@ -78,7 +78,8 @@ enum Cluster {
     Copies,
     /// The same, with a third container that only votes in place of the witness
     CopiesThree,
-    /// Two virtual machines with a copy of the data each, no fencing, and a witness in such a bucket
+    /// Two virtual machines with a copy of the data each, no fencing, and a witness in such a
+    /// bucket
     CopiesVm,
 }
 
@@ -94,7 +95,8 @@ enum Platform {
 pub(crate) enum Control {
     /// In virtual machines with a shared disk: PostgreSQL has `fsync=off`; a power cut loses rows
     NoFsync,
-    /// In `hypervisor`: fencing takes a minute; a package that does not wait for it gives two writers
+    /// In `hypervisor`: fencing takes a minute; a package that does not wait for it gives two
+    /// writers
     SlowFencing,
     /// With copies: commits do not wait for the standby; a power cut of the primary loses rows
     Asynchronous,

@@ -1,7 +1,7 @@
 //! The faults and the commands of a trial.
 //!
-//! The *holder* is the machine that serves the clients when an episode begins. The *takeover* is the
-//! time after which cman promises that another machine may replace a silent one.
+//! The *holder* is the machine that serves the clients when an episode begins. The *takeover* is
+//! the time after which cman promises that another machine may replace a silent one.
 
 use super::{
     storage::Storage,

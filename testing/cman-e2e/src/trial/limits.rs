@@ -1,5 +1,5 @@
-//! What a fault or a command may cost when it comes alone: how long the client may have to wait, and
-//! which machines may be reset. The figures are those of the manual.
+//! What a fault or a command may cost when it comes alone: how long the client may have to wait,
+//! and which machines may be reset. The figures are those of the manual.
 //!
 //! The *takeover* is the time after which cman promises that another machine may replace a silent
 //! one.
@@ -128,8 +128,8 @@ fn with_shared_disk(event: &Event, takeover: Duration, settings: &Settings) -> L
     }
 }
 
-/// Each commit needs the standby, so a fault there makes the client wait too, until the primary goes
-/// on alone.
+/// Each commit needs the standby, so a fault there makes the client wait too, until the primary
+/// goes on alone.
 fn outage_with_copies(event: &Event, takeover: Duration, settings: &Settings) -> Duration {
     let Event { action, length, .. } = *event;
     let role = event.role(settings.storage);

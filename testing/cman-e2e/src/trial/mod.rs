@@ -10,7 +10,7 @@
 //! | `storage` | whether they share a disk, or have copies of the data |
 //! | `servers`, `process` | running scripts on them |
 //! | `inspection`, `setup` | refusing machines that are in use; following the guide |
-//! | `action`, `limits`, `plan` | the faults and their limits; the episodes that a seed chooses |
+//! | `action`, `limits`, `plan` | the faults, their limits, and the episodes of a seed |
 //! | `faults`, `repairs`, `recovery` | causing the faults, ending them, and waiting for the cluster |
 //! | `client`, `observer` | the evidence: acknowledged rows, and what runs where |
 //! | `judge` | whether the data was safe |
@@ -191,7 +191,8 @@ impl Trial<'_> {
     fn is_chosen(&self, action: Action) -> bool {
         match (self.only, self.commits) {
             ([], Commits::Synchronous) => true,
-            // After other faults, the standby usually has every row even if no commit waited for it.
+            // After other faults, the standby usually has every row even if no commit waited for
+            // it.
             ([], Commits::Asynchronous) => action == Action::PowerCutWithLag,
             (names, _) => names.contains(&action.to_string()),
         }

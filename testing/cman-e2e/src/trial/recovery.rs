@@ -1,9 +1,9 @@
 //! What happens after all faults of an episode have been repaired.
 //!
-//! First the database has to come back without any help, and so does its second copy, if it has one.
-//! Then the trial does what an administrator would do to regain a standby, so that the next episode
-//! begins with a cluster that can survive a failure. This module reads cman's status to learn what
-//! cman advises, but judges only by the client.
+//! First the database has to come back without any help, and so does its second copy, if it has
+//! one. Then the trial does what an administrator would do to regain a standby, so that the next
+//! episode begins with a cluster that can survive a failure. This module reads cman's status to
+//! learn what cman advises, but judges only by the client.
 
 use super::{
     client::Client,

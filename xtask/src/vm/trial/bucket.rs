@@ -29,7 +29,8 @@ impl Bucket {
     /// Starts the server, and gives its keys to the first guest.
     pub(super) fn start(cluster: &mut Cluster<'_>) -> Result<Self> {
         let lab = &cluster.lab;
-        // The guests have taken over the IP addresses of their namespaces, with other MAC addresses.
+        // The guests have taken over the IP addresses of their namespaces, with other MAC
+        // addresses.
         lab.ip(SERVER, &["neighbour", "flush", "dev", "eth0", "nud", "all"])?;
         let (server, _) = servers::start(lab, SERVER, Kind::Minio)?;
         let relay = Relay::start(lab, SERVER)?;
