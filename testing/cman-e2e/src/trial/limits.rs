@@ -180,3 +180,12 @@ fn outage_with_copies(event: &Event, takeover: Duration, settings: &Settings) ->
         | Action::Kill(_) => by_role(takeover, takeover),
     }
 }
+
+/// Whether an open session has to survive the event.
+pub(super) fn keeps_sessions(event: &Event, settings: &Settings) -> bool {
+    // A copy on another disk is neither frozen nor full, so the guide promises a failover.
+    let is_cured_by_failover = settings.storage == Storage::Copies
+        && event.role(settings.storage) == Role::Holder
+        && matches!(event.action, Action::Backup | Action::DataFull);
+    event.action.is_harmless() && !is_cured_by_failover
+}

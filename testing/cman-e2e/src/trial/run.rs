@@ -10,7 +10,7 @@ use super::{
     client::Client,
     faults::{Episode, Happening},
     judge,
-    limits::{Limits, Reboots},
+    limits::{self, Limits, Reboots},
     observer::{Observer, Trace},
     plan::{Cue, Event},
     recovery::Recovery,
@@ -106,7 +106,8 @@ impl<'a> Run<'a> {
         let holder = self.holder()?;
         let boots_before = self.servers.on_all(|machine| self.servers.boot_id(machine))?;
         let alone = if let [event] = events { Some(event) } else { None };
-        let must_survive = alone.filter(|event| event.action.is_harmless());
+        let must_survive =
+            alone.filter(|event| limits::keeps_sessions(event, self.servers.settings()));
         let session = must_survive.map(|_| self.client.open_session()).transpose()?;
 
         let Self { servers, repairs, setup, client, judged_until: since, .. } = *self;
