@@ -68,15 +68,17 @@ impl Part {
             ],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: postgresql:: \
-                 haproxy:: shared_disk:: bad_week::",
+                 haproxy:: shared_disk:: bad_week:: database_pair::",
                 "CMAN_DEBIAN=12 cargo xtask machines test --long handbook:: pacemaker:: \
-                 postgresql:: maintenance:: pcs:: quorum_device::",
+                 postgresql:: maintenance:: pcs:: quorum_device:: it_works_with_a_third_node",
                 "cargo xtask machines test --long",
                 "cargo xtask test --long",
             ],
             Self::Trial => &[
                 "cargo xtask trial --minutes 10 three bucket disk",
-                // Two cores cannot emulate both pairs at once.
+                "cargo xtask trial --minutes 10 copies copies-three",
+                // Two cores cannot emulate two pairs at once.
+                "cargo xtask trial --minutes 10 copies-vm",
                 "cargo xtask trial --minutes 10 hypervisor",
                 "cargo xtask trial --minutes 10 san",
             ],

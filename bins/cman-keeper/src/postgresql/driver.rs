@@ -161,6 +161,7 @@ impl Driver {
             }
             Ok(())
         };
+        let find_server = || Postmaster::find(instance, places).ok_or("PostgreSQL has stopped");
 
         match task {
             Task::Read => Ok(()),
@@ -176,10 +177,10 @@ impl Driver {
                 server::stop(instance, places, is_orderly)
             }
             Task::GoAlone => set_state(RecordState::Alone),
+            Task::EndQueries => self.with_session(instance, &find_server()?, server::end_queries),
             Task::Promote => {
                 self.checkpoints = Checkpoints::Due;
-                let server = Postmaster::find(instance, places).ok_or("PostgreSQL has stopped")?;
-                self.with_session(instance, &server, server::promote).map(drop)
+                self.with_session(instance, &find_server()?, server::promote).map(drop)
             }
             Task::BeginPairing => {
                 self.checkpoints = Checkpoints::Due;
@@ -285,8 +286,8 @@ impl Driver {
             return Ok(Reading { warnings: Vec::new(), ..found.reading() });
         };
 
-        // A keeper may have ended between storing the record and the reload. And each process of the
-        // server reads the files by itself, so some may have seen a mistake that is gone now.
+        // A keeper may have ended between storing the record and the reload. And each process of
+        // the server reads the files by itself, so some may have seen a mistake that is gone now.
         let had_file_error =
             std::mem::replace(&mut self.has_file_error, found.file_error.is_some());
         if (had_file_error && !self.has_file_error)
@@ -385,7 +386,8 @@ fn settle(mut session: Session, names: &str, password: &str) -> Result<Option<St
          SELECT md5(pg_authid::text) FROM pg_authid WHERE rolname = '{ROLE}';
          GRANT CONNECT ON DATABASE postgres TO {ROLE};
          GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {ROLE};
+             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean)
+             TO {ROLE};
          CHECKPOINT;
          CHECKPOINT;"
     );

@@ -1,6 +1,7 @@
 //! Where the programs and the files of an instance of PostgreSQL are.
 //!
-//! Only [`Instance::named`] knows Debian's layout. Everything else is asked from PostgreSQL itself.
+//! Only [`Instance::layout`] knows Debian's layout. Everything else is asked from PostgreSQL
+//! itself.
 
 use super::{
     Result, cannot,
@@ -58,11 +59,27 @@ pub(super) struct Control {
 }
 
 impl Instance {
-    /// `name` is a version and a name, such as `17/main`.
+    /// `name` is a version and a name, such as `17/main`. Fails unless the instance exists.
     pub(super) fn named(name: &str) -> Result<Self> {
+        let instance = Self::layout(name)?;
+        let (version, _) = name.split_once('/').unwrap_or_default();
+        if !instance.programs.join("postgres").exists() {
+            return Err(format!("PostgreSQL {version} is not installed"));
+        }
+        if !instance.config_file.exists() {
+            return Err(format!(
+                "there is no instance {name} of PostgreSQL; see `pg_lsclusters`, and copy \
+                 /etc/postgresql/{name} from the other node"
+            ));
+        }
+        Ok(instance)
+    }
+
+    /// Where the files of this instance would be.
+    pub(super) fn layout(name: &str) -> Result<Self> {
         let (version, _) = name.split_once('/').ok_or("it is not an instance of PostgreSQL")?;
         let configuration = Path::new("/etc/postgresql").join(name);
-        let instance = Self {
+        Ok(Self {
             name: name.to_owned(),
             unit: postgresql_unit(name),
             programs: Path::new("/usr/lib/postgresql").join(version).join("bin"),
@@ -70,19 +87,7 @@ impl Instance {
             include_file: configuration.join("conf.d/cman.conf"),
             own_directory: Path::new(OWN_DIRECTORIES).join(name.replace('/', "-")),
             owner: Owner::find()?,
-        };
-
-        if !instance.programs.join("postgres").exists() {
-            return Err(format!("PostgreSQL {version} is not installed"));
-        }
-        if !instance.config_file.exists() {
-            return Err(format!(
-                "there is no instance {name} of PostgreSQL; see `pg_lsclusters`, and copy {} from \
-                 the other node",
-                configuration.display()
-            ));
-        }
-        Ok(instance)
+        })
     }
 
     /// Creates cman's directory, without which a configuration that includes it cannot be read. The
@@ -109,8 +114,18 @@ impl Instance {
 
     /// The value that a setting would have if the server started now.
     pub(super) fn setting(&self, name: &str) -> Result<String> {
+        self.ask_server_program(&["-C", name])
+    }
+
+    /// Has a stopped server do the part of its start that precedes the recovery, which it needs to
+    /// compute this setting. The key for TLS is left out, because it takes a further group.
+    pub(super) fn try_settings(&self) -> Result<()> {
+        self.ask_server_program(&["-c", "ssl=off", "-C", "shared_memory_size"]).map(drop)
+    }
+
+    fn ask_server_program(&self, arguments: &[&str]) -> Result<String> {
         let mut command = self.tool("postgres");
-        command.arg(format!("--config-file={}", self.config_file.display())).args(["-C", name]);
+        command.arg(format!("--config-file={}", self.config_file.display())).args(arguments);
         match owner::run(&mut command, Stream::Output, TOOL_TIMEOUT, None) {
             Ok(value) => Ok(value.trim_end_matches('\n').to_owned()),
             // The reason is on the other stream.

@@ -21,6 +21,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Makes the instance a writable database that cman has nothing to do with.
 pub(crate) fn make_ordinary(name: &str) -> Result<()> {
+    let layout = Instance::layout(name)?;
+    // The operator has dropped the instance already.
+    if !layout.config_file.exists() {
+        return setup::remove_own_files(&layout);
+    }
+
     let instance = Instance::named(name)?;
     let _lock = instance.lock()?;
     let places = instance.places()?;
@@ -68,7 +74,8 @@ fn promote_for_good(instance: &Instance, places: &Places) -> Result<()> {
     }
     let sql = format!(
         "SET synchronous_commit = local;
-         SELECT 'DROP OWNED BY {ROLE}', 'DROP ROLE {ROLE}' WHERE to_regrole('{ROLE}') IS NOT NULL \\gexec"
+         SELECT 'DROP OWNED BY {ROLE}', 'DROP ROLE {ROLE}'
+         WHERE to_regrole('{ROLE}') IS NOT NULL \\gexec"
     );
     session.query(&sql, TOOL_TIMEOUT).map(drop)
 }

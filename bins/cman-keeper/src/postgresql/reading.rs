@@ -17,6 +17,7 @@ pub(super) struct ServerState {
     pub(super) is_standby: bool,
     position: Option<u64>,
     replayed: Option<u64>,
+    awaits_wal: bool,
     pub(super) is_paused: bool,
     is_streaming: bool,
     /// How far the partner has flushed, and how far it has replayed.
@@ -124,6 +125,7 @@ impl ServerState {
             role: if self.is_standby { Role::Standby } else { Role::Primary },
             position: self.position,
             replayed: self.replayed,
+            awaits_wal: self.awaits_wal,
             is_streaming: self.is_streaming,
             follower: self.follower.map(|(flushed, replayed)| Follower { flushed, replayed }),
             warnings: self.warnings(),

@@ -9,6 +9,9 @@ SELECT json_build_object(
             THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
         END - '0/0'),
     'replayed', pg_last_wal_replay_lsn() - '0/0',
+    'awaits_wal', EXISTS (
+        SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+            AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
     'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
     'is_streaming', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
     'follower', (

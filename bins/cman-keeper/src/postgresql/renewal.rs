@@ -91,9 +91,8 @@ impl Renewal<'_> {
         if Postmaster::find(instance, places).is_some() {
             return Ok(());
         }
-        // To compute this value, PostgreSQL does the part of a start that precedes the recovery. Of
-        // the data, that reads only the control file.
-        match instance.setting("shared_memory_size") {
+        // Of the data, this reads only the control file.
+        match instance.try_settings() {
             Err(problem) if !problem.contains("control") => Err(problem),
             _ => Ok(()),
         }

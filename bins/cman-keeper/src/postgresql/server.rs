@@ -187,13 +187,17 @@ pub(super) fn promote(session: &mut Session) -> Result<bool> {
 
     while session.query("SELECT pg_is_in_recovery();", TOOL_TIMEOUT)? == "t" {
         if clock::now() >= end {
-            // A query on the standby can hold up the rest of the replay for any time.
-            let end_queries = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
-                WHERE backend_type = 'client backend' AND xact_start IS NOT NULL \
-                AND pid <> pg_backend_pid() AND pg_is_in_recovery();";
-            return session.query(end_queries, TOOL_TIMEOUT).map(|_| false);
+            return end_queries(session).map(|()| false);
         }
         thread::sleep(POLL_INTERVAL);
     }
     Ok(true)
+}
+
+/// Ends the transactions on a standby, which could hold up its replay for any time.
+pub(super) fn end_queries(session: &mut Session) -> Result<()> {
+    let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+        WHERE backend_type = 'client backend' AND xact_start IS NOT NULL \
+        AND pid <> pg_backend_pid() AND pg_is_in_recovery();";
+    session.query(sql, TOOL_TIMEOUT).map(drop)
 }

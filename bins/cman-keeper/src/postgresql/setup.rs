@@ -106,7 +106,7 @@ fn drop_in_text(instance: &Instance, places: &Places) -> String {
         |state| format!("ConditionPathExists=|{}\n", record::file(instance, state).display());
     format!(
         "{NOTICE}\
-         # The server starts only as a standby, and only on a copy that cman knows to be complete.\n\
+         # The server starts only as a standby, and only on a complete copy.\n\
          [Unit]\n\
          {}\
          RequiresMountsFor={}\n\
@@ -227,6 +227,11 @@ pub(super) fn uninstall(instance: &Instance, places: &Places) -> Result<()> {
         server.reload();
     }
 
+    remove_own_files(instance)
+}
+
+/// Removes the files that are outside of the instance's directories.
+pub(super) fn remove_own_files(instance: &Instance) -> Result<()> {
     remove_drop_in(instance)?;
     let directory = &instance.own_directory;
     regular_file::if_exists(fs::remove_dir_all(directory)).map_err(cannot("remove", directory))?;

@@ -192,9 +192,9 @@ impl<'a> Declaration<'a> {
     }
 }
 
-/// Describes the risks of getting quorum without the absent nodes. One concerns replicated data: while this
-/// node was away, a service may have been forced to start without its copy of the data. This node
-/// cannot know that, and would use its outdated copy (DR-08).
+/// Describes the risks of getting quorum without the absent nodes. One concerns replicated data:
+/// while this node was away, a service may have been forced to start without its copy of the data.
+/// This node cannot know that, and would use its outdated copy (DR-08).
 fn effect_of_forced_quorum(replicated_services: &[String]) -> String {
     let mut effect =
         "This node gets quorum without them, starts their services, and may lack what \

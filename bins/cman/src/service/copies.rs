@@ -44,7 +44,9 @@ impl Services<'_> {
         let config = self.configuration()?;
         let service = find(&config, name)?;
         let read = || {
-            let snapshot = self.await_catching_up(&mut self.common.connect_admin()?, service)?;
+            let mut daemon = self.common.connect_admin()?;
+            let snapshot =
+                self.with_timeout(REPORT_DELAY_MAX).await_catching_up(&mut daemon, service)?;
             Choice::read(&snapshot, service, node)
         };
         confirm(&read()?.danger(name))?;

@@ -82,7 +82,7 @@ impl Services<'_> {
         )
     }
 
-    fn with_timeout(&self, timeout: Duration) -> Self {
+    pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
         Self::new(self.common, self.cluster.clone(), timeout)
     }
 
@@ -263,7 +263,8 @@ impl Services<'_> {
 
         let other = config.node_name(service.partner_of(heir).unwrap_or(heir));
         answer.text = format!(
-            "Service {name} has been removed. PostgreSQL {instance} is an ordinary database on {node}.\n"
+            "Service {name} has been removed. PostgreSQL {instance} is an ordinary database on \
+             {node}.\n"
         )
         .into_bytes();
         answer.messages.push(format!(

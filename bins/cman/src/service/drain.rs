@@ -78,6 +78,10 @@ impl Services<'_> {
         let config = self.configuration()?;
         let id = node_names::node(&config, node)?;
         let mut daemon = self.common.connect_admin()?;
+        // A database can move only to a standby that has caught up.
+        for service in config.services.iter().filter(|service| service.postgresql().is_some()) {
+            self.await_catching_up(&mut daemon, service)?;
+        }
         let before = Snapshot::read(&mut daemon)?;
         let is_drained = true;
         let answer = self.change(|file| cman_edit::drain_node(file, node, is_drained))?;

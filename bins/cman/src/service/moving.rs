@@ -37,7 +37,10 @@ impl Services<'_> {
             return self.conclude(answer, &[name], Goal::Runs);
         }
 
-        let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
+        let (mut after, _) = self.hand_over(&mut daemon, &config, service, target)?;
+        if service.postgresql().is_some() {
+            after = self.await_catching_up(&mut daemon, service)?;
+        }
         let mut answer = after.report(answer, &[name]);
 
         // `failback` returns a service to its preferred nodes, which are listed first in `nodes`.

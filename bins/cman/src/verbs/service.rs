@@ -36,7 +36,8 @@ pub(super) enum ServiceVerb {
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
                             cman service add web --address 192.0.2.10 --unit nginx\n  \
                             cman service add db --mount LABEL=db:/srv/db --unit mariadb\n  \
-                            cman service add db --postgresql 17/main --from n1 --address 192.0.2.10")]
+                            cman service add db --postgresql 17/main --from n1 \
+                            --address 192.0.2.10")]
     Add(Box<Add>),
     /// Change some settings of a service
     #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \

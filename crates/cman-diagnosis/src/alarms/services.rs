@@ -27,8 +27,8 @@ pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let locks = current_locks(status, locks);
     problems.extend(unhealthy_alarms(config, locks));
     problems.extend(details::warning_alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
-    // Some services keep a copy of their data on each of two nodes. A node without quorum cannot judge these
-    // copies, because the other node may be running the service in another partition.
+    // Some services keep a copy of their data on each of two nodes. A node without quorum cannot
+    // judge these copies, because the other node may be running the service in another partition.
     if status.quorate {
         problems.extend(copies::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     }

@@ -61,7 +61,11 @@ pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     for service in &config.services {
         let [first, second] = of(service, locks)[..] else { continue };
         let holder = Reports::of(&service.name, locks).holder().map(|holder| holder.node);
+        let reports = Report::all(&service.name, locks);
         for (copy, other) in [(first, second), (second, first)] {
+            let is_idle =
+                !service.enabled || config.node(other.node).is_some_and(|node| node.drained);
+            let has_mark = reports.get(&other.node).is_some_and(|report| report.has_mark);
             let subject = Subject {
                 service,
                 copy,
@@ -69,6 +73,7 @@ pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
                 node: config.node_name(copy.node),
                 partner: config.node_name(other.node),
                 holder,
+                is_other_idle_with_mark: is_idle && has_mark,
             };
             let alarm = match service.drbd() {
                 Some(resource) => subject.drbd_alarm(resource),
@@ -89,4 +94,6 @@ pub(crate) struct Subject<'a> {
     pub(crate) node: String,
     pub(crate) partner: String,
     pub(crate) holder: Option<NodeId>,
+    /// Whether `other` was written alone, and the operator keeps the service from running there.
+    pub(crate) is_other_idle_with_mark: bool,
 }

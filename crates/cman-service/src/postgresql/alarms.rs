@@ -48,9 +48,9 @@ impl Subject<'_> {
             ))
             .advising("", override_command(name, node)),
             _ => alarm(format!(
-                "service {name} waits, because only {partner} is known to have every commit. Start \
-                 {partner} and its cman, and nothing is lost. To go on with the copy on \
-                 {node} now, and lose whatever it lacks, run"
+                "service {name} waits, because {partner} may have commits that {node} lacks. Start \
+                 {partner} and its cman, and nothing is lost. To go on with the copy on {node} \
+                 now, and lose whatever it lacks, run"
             ))
             .advising("", override_command(name, node)),
         })
@@ -61,6 +61,10 @@ impl Subject<'_> {
         let Self { node, partner, .. } = self;
         let name = &self.service.name;
         let (state, outlook) = match (self.copy.state, self.copy.synced_percent) {
+            _ if self.is_other_idle_with_mark => (
+                format!("The copy on {node} can catch up only while the service runs on {partner}"),
+                Outlook::NeedsAttention,
+            ),
             (CopyState::Resynchronizing, Some(percent)) => {
                 (format!("{node} is being copied ({percent} %)"), Outlook::Ends)
             }

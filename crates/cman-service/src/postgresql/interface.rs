@@ -104,13 +104,15 @@ pub struct Reading {
     pub position: Option<u64>,
     /// A number that grows while the server replays WAL; `None` before it has begun to.
     pub replayed: Option<u64>,
+    /// Whether the replay has stopped, because it has found no further WAL.
+    pub awaits_wal: bool,
     /// Whether this server streams from the partner.
     pub is_streaming: bool,
     pub follower: Option<Follower>,
     /// Whether the checkpoints that follow [`Task::Promote`] and [`Task::BeginPairing`] had ended
     /// before `position` was read.
     pub has_checkpointed: bool,
-    /// Whether the replay is paused because the primary has raised a limit, such as
+    /// Whether the replay can go on only after a restart, as when the primary has raised
     /// `max_connections`.
     pub needs_restart: bool,
     /// Why synchronous replication cannot be relied on, or why the server does not answer.
@@ -131,6 +133,8 @@ pub enum Task {
     Stop { is_orderly: bool },
     /// Stores [`RecordState::Alone`], after which the server waits for no standby.
     GoAlone,
+    /// Ends the transactions on a standby, because they can hold up its replay.
+    EndQueries,
     /// Makes the standby a primary, and begins the checkpoints.
     Promote,
     /// Stores [`RecordState::Pairing`], after which commits wait, and begins the checkpoints.

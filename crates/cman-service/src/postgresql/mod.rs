@@ -11,6 +11,7 @@
 //! | `interface` | the tasks that the keeper carries out, and what it reads |
 //! | `replica` | the state machine of one copy: which task comes next |
 //! | `synchrony` | when a primary goes alone, pairs again, and confirms its partner |
+//! | `replay` | whether a standby can replay all that it has confirmed |
 //! | `repair` | when a standby is started, rewound or copied anew |
 //! | `report` | what the other nodes and the operator are told about the copy |
 //! | `alarms` | the alarms about the two copies |
@@ -19,6 +20,7 @@
 mod alarms;
 mod interface;
 mod repair;
+mod replay;
 mod replica;
 mod report;
 pub mod settings;

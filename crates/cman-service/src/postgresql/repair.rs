@@ -51,6 +51,8 @@ pub(super) struct Repair {
     /// Since when the server has been answering.
     up_since: Option<Instant>,
     furthest_replayed: Option<u64>,
+    /// How far a server that has not come up yet has replayed, and since when.
+    early_replay: Option<(u64, Instant)>,
     /// Since when the copy has had a source, and has made no progress. `None` without a source.
     stuck_since: Option<Instant>,
     /// Whether the copy has been current since the data directory was last replaced.
@@ -109,6 +111,12 @@ impl Repair {
             self.restarting_since = Some(now);
         }
 
+        self.early_replay = match (reading.role, reading.replayed, self.early_replay) {
+            (Role::Starting, Some(new), Some((old, since))) if new == old => Some((old, since)),
+            (Role::Starting, Some(new), _) => Some((new, now)),
+            _ => None,
+        };
+
         if reading.is_streaming {
             // After a crash, the replay begins at an earlier point, and that is progress too.
             self.furthest_replayed = None;
@@ -165,6 +173,11 @@ impl Repair {
             Role::Standby | Role::Starting | Role::Down => PATIENCE,
         };
         self.stuck_since.is_some_and(|since| now >= since + patience.max(tolerance))
+    }
+
+    /// Whether a server that has not come up yet has begun its replay, and gets no further.
+    pub(super) fn is_replay_stalled(&self) -> bool {
+        self.early_replay.is_some_and(|(_, since)| self.now >= since + PATIENCE)
     }
 
     pub(super) const fn keeps_failing_to_start(&self) -> bool {

@@ -6,7 +6,10 @@
 //! behind its back, is no special case.
 
 use super::{
-    PostgresqlInput, Reading, RecordState, Role, Task, repair::Repair, synchrony::Synchrony,
+    PostgresqlInput, Reading, RecordState, Role, Task,
+    repair::Repair,
+    replay::{self, GapWatch},
+    synchrony::Synchrony,
 };
 use crate::{
     Action,
@@ -63,6 +66,7 @@ pub(crate) struct Replica {
     contested_in: Option<u64>,
     pub(super) synchrony: Synchrony,
     pub(super) repair: Repair,
+    gap_watch: GapWatch,
 }
 
 impl Replica {
@@ -81,6 +85,7 @@ impl Replica {
             contested_in: None,
             synchrony: Synchrony::default(),
             repair: Repair::default(),
+            gap_watch: GapWatch::default(),
         }
     }
 
@@ -175,12 +180,22 @@ impl Replica {
 
     pub(crate) fn handle(&mut self, now: Instant, input: PostgresqlInput) {
         let Some(running) = &mut self.running else { return };
-        let (outcome, reading) = match input {
+        let (outcome, mut reading) = match input {
             PostgresqlInput::Progress(percent) => return running.percent = Some(percent),
             PostgresqlInput::Done { outcome, reading } => (outcome, reading),
         };
         let Running { task, partner_token, .. } = *running;
         self.running = None;
+
+        self.gap_watch.on_reading(now, reading.as_ref().ok());
+        if self.gap_watch.has_gap
+            && let Ok(reading) = &mut reading
+        {
+            // A running server would not ask its partner for WAL that it has received before.
+            reading.needs_restart = true;
+            reading.problem = Some(replay::GAP.to_owned());
+            self.locks.log(replay::GAP);
+        }
 
         let earlier_role = self.role();
         self.reading = Some(reading);
@@ -282,7 +297,8 @@ impl Replica {
         let partner = &self.locks.pair()?.partner_name;
         if reading.role == Role::Standby {
             // Every promotion begins alone, so two nodes never create the same timeline.
-            return self.is_current().then(|| format!("{partner} has to follow the promotion"));
+            let is_ready = self.is_current() && !replay::is_behind(reading);
+            return is_ready.then(|| format!("{partner} has to follow the promotion"));
         }
 
         if self.locks.partner.token.is_none() {
@@ -329,7 +345,7 @@ impl Replica {
         let wanted = if self.chosen_for == Some(self.generation()) {
             Some(Task::Adopt)
         } else if service.is_active {
-            self.task_while_active(service)
+            self.task_while_active(now, service)
         } else {
             self.task_while_idle(now, service)
         };
@@ -348,10 +364,13 @@ impl Replica {
         wanted.filter(|task| !is_delayed(task)).or(reading)
     }
 
-    fn task_while_active(&self, service: ServiceStanding) -> Option<Task> {
+    fn task_while_active(&self, now: Instant, service: ServiceStanding) -> Option<Task> {
         let reading = self.last()?;
         match self.state()? {
-            RecordState::Paired => self.synchrony.has_seized().then_some(Task::GoAlone),
+            RecordState::Paired if self.synchrony.has_seized() => Some(Task::GoAlone),
+            RecordState::Paired => {
+                (replay::is_behind(reading) && now >= self.read_at).then_some(Task::EndQueries)
+            }
             RecordState::Pairing if self.reason_to_go_alone(service).is_some() => {
                 Some(Task::GoAlone)
             }
@@ -400,9 +419,9 @@ impl Replica {
         let partner = self.locks.pair().map_or("", |pair| &pair.partner_name);
         let news = match task {
             Task::FinishPairing => Some(format!("{partner} has every commit, and is its standby")),
-            Task::Stop { .. } if self.role() == Role::Primary && !self.was_promoted => {
-                Some("stops a primary that it has not promoted".to_owned())
-            }
+            Task::Stop { .. } if self.role() == Role::Primary && !self.was_promoted => Some(
+                "PostgreSQL restarts as a standby, because cman has not promoted it".to_owned(),
+            ),
             Task::Rewind => Some(format!("its copy cannot follow {partner}, and is being rewound")),
             Task::Copy => Some(format!("copying the database from {partner}")),
             _ => None,

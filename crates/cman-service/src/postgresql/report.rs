@@ -5,7 +5,7 @@ use super::{Record, RecordState, Replica, Role, Task};
 use crate::copies::{Report, ServiceStanding};
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
 
-const IS_DOWN: &str = "PostgreSQL is not running";
+const DOES_NOT_START: &str = "PostgreSQL does not start; see its log in /var/log/postgresql";
 
 impl Replica {
     /// Why this node cannot start the service. Before the first reading there is no reason, but a
@@ -37,9 +37,12 @@ impl Replica {
             (None, _) => "its copy was given up".to_owned(),
             (Some(RecordState::Copying), _) => "its copy is incomplete".to_owned(),
             (_, Role::Down | Role::Starting) if self.repair.keeps_failing_to_start() => {
-                "PostgreSQL does not start; see its log in /var/log/postgresql".to_owned()
+                DOES_NOT_START.to_owned()
             }
-            (_, Role::Down) if !self.repair.is_coming_up() => IS_DOWN.to_owned(),
+            (_, Role::Starting) if self.repair.is_replay_stalled() => DOES_NOT_START.to_owned(),
+            (_, Role::Down) if !self.repair.is_coming_up() => {
+                "PostgreSQL is not running".to_owned()
+            }
             (_, Role::Down | Role::Starting | Role::Primary) => "PostgreSQL is starting".to_owned(),
             _ if self.is_contested() => format!("both it and {partner} claim to have written last"),
             _ => match &reading.problem {
@@ -68,7 +71,7 @@ impl Replica {
             return Some("its data directory or its record has been replaced".to_owned());
         }
         match reading.role {
-            Role::Down => Some(IS_DOWN.to_owned()),
+            Role::Down => Some("PostgreSQL has ended".to_owned()),
             Role::Standby if !self.is_current() => {
                 Some("PostgreSQL is a standby that may lack commits".to_owned())
             }
@@ -120,9 +123,12 @@ impl Replica {
         // Without its keeper, the partner never confirms this copy, however well that follows.
         let is_following =
             reading.is_streaming && self.locks.partner.generation == self.generation();
-        let is_catching_up = self.failed.is_none()
-            && reading.problem.is_none()
-            && (is_following || reading.role == Role::Starting || self.repair.is_coming_up());
+        let is_starting = match reading.role {
+            Role::Starting => !self.repair.is_replay_stalled(),
+            _ => self.repair.is_coming_up(),
+        };
+        let is_catching_up =
+            self.failed.is_none() && reading.problem.is_none() && (is_following || is_starting);
         if is_incomplete {
             CopyState::Incomplete
         } else if self.state().is_none() {

@@ -102,7 +102,7 @@ impl Fixture {
             Task::Promote => self.server.role = Role::Primary,
             Task::Start => self.server.role = Role::Standby,
             Task::Stop { .. } => self.server.role = Role::Down,
-            Task::Read | Task::Rewind | Task::DeleteReplaced => {}
+            Task::Read | Task::EndQueries | Task::Rewind | Task::DeleteReplaced => {}
         }
         if matches!(task, Task::Promote | Task::BeginPairing) {
             self.server.has_checkpointed = false;
@@ -294,4 +294,28 @@ fn a_standby_is_not_catching_up_while_the_keeper_of_its_partner_is_gone() {
 
     fixture.see(view());
     assert_eq!(fixture.copy_state(), CopyState::Resynchronizing);
+}
+
+/// PG-05
+#[test]
+fn a_standby_with_a_gap_in_its_wal_is_not_promoted() {
+    let mut fixture = Fixture::confirmed();
+    fixture.server.position = Some(32 << 20);
+    fixture.server.replayed = Some(16 << 20);
+    fixture.run(1);
+
+    // A slow replay only delays the promotion.
+    fixture.start_service();
+    fixture.run(60);
+    assert_eq!(fixture.requests, []);
+    assert!(fixture.tasks.contains(&Task::EndQueries) && fixture.replica.is_current());
+
+    fixture.server.awaits_wal = true;
+    fixture.run(6);
+    assert_eq!(fixture.replica.obstacle().unwrap(), "a part of its WAL is missing or damaged");
+
+    // After a restart, it gets the missing part from its partner.
+    fixture.service.is_active = false;
+    fixture.run(1);
+    assert_eq!(fixture.tasks[0], Task::Stop { is_orderly: true });
 }

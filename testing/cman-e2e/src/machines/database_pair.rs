@@ -1,5 +1,5 @@
-//! The part of the [`Database`] fixture for a pair without a shared disk: n1 and n2 each have a copy
-//! of the data, and PostgreSQL replicates between them.
+//! The part of the [`Database`] fixture for a pair without a shared disk: n1 and n2 each have a
+//! copy of the data, and PostgreSQL replicates between them.
 
 use super::{
     Machines,

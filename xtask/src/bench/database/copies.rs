@@ -28,8 +28,8 @@ const INTERRUPTIONS: [u32; 3] = [8, 10, 12];
 /// How often Patroni renews its lease. The power cuts are spread evenly over that time.
 const PATRONIS_LOOP: Duration = Duration::from_secs(10);
 
-const PGBENCH_SETUP: &str = "--initialize --scale 10 --quiet";
-const PGBENCH_RUN: &str = "--client 8 --jobs 2 --time 15 --no-vacuum";
+const PGBENCH_SETUP: &str = "--initialize --scale 10 --quiet postgres";
+const PGBENCH_RUN: &str = "--client 8 --jobs 2 --time 15 --no-vacuum postgres";
 
 /// The results of one program, with one value for each round.
 #[derive(Debug, Default)]

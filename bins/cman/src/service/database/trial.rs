@@ -141,7 +141,7 @@ fn changes(instance: &str, from: &Side, to: &Side) -> String {
     let mut text = format!(
         "This makes PostgreSQL {instance} a pair:\n\
          - On {}, it restarts once, and gets the role {ROLE}, which can read all data.\n\
-         - On both nodes, it listens on all addresses, and pg_hba.conf admits that role from them.\n\
+         - On both nodes, it listens on all addresses, and pg_hba.conf gets lines for cman.\n\
          - {} gets a copy of the data ({}).",
         from.node,
         to.node,

@@ -166,7 +166,8 @@ fn a_backup_in_place_of_the_only_current_copy_is_not_promoted() -> Result<()> {
         database.wait_for_row()?;
 
         let restore = format!(
-            "cman maintenance begin --service db --for 5m; systemctl stop postgresql@17-main; sleep 2
+            "cman maintenance begin --service db --for 5m
+            systemctl stop postgresql@17-main; sleep 2
             mv {DATA} {DATA}.good; mv {DATA}.backup {DATA}; cman maintenance end || true"
         );
         machines.run(2, &restore)?;
@@ -175,5 +176,29 @@ fn a_backup_in_place_of_the_only_current_copy_is_not_promoted() -> Result<()> {
         ensure!(database.holder().is_err(), "a copy that lacks rows was promoted");
 
         machines.run(2, &format!("rm -r {DATA}; mv {DATA}.good {DATA}")).map(drop)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_standby_that_has_lost_unreplayed_wal_is_not_promoted() -> Result<()> {
+    with_pair(TieBreaker::Witness, |database| {
+        let machines = &database.machines;
+        signal(database, 2, "STOP", "startup")?;
+        let switch = "SELECT pg_switch_wal(); SELECT pg_sleep(1);";
+        let segment =
+            format!("{switch} SELECT pg_walfile_name(pg_current_wal_lsn()); {switch} {switch}");
+        let printed = database.query_on(1, &segment)?;
+        let segment = printed.lines().find(|line| line.len() == 24).unwrap_or("none");
+        let erase = format!("dd if=/dev/zero of={DATA}/pg_wal/{segment} count=16 conv=notrunc");
+        machines.run(2, &erase)?;
+
+        database.cut_power(1)?;
+        signal(database, 2, "CONT", "startup")?;
+        wait_for_log(database, 2, "a part of its WAL is missing or damaged")?;
+        wait_for_status(database, 2, "--accept-data-loss n2")?;
+        ensure!(database.holder().is_err(), "it was promoted at the gap");
+
+        database.restore_power(1)
     })
 }

@@ -166,7 +166,8 @@ fn a_database_of_5_gb_is_paired_and_fails_over_under_load() -> Result<()> {
         let size = database.query_on(1, "SELECT pg_database_size('postgres')")?;
         ensure!(size.parse::<u64>()? >= 5_000_000_000, "the database has only {size} bytes");
 
-        let load = "while sleep 1; do pgbench -h 10.77.0.50 -U postgres -n -c 4 -T 10; done";
+        let load = "while sleep 1; do
+            timeout 15 pgbench -h 10.77.0.50 -U postgres -n -c 4 -T 10 postgres; done";
         machines.run(database.client(), &format!("systemd-run --unit load sh -c '{load}'"))?;
         let printed = machines.run(1, &format!("{ADD} 2>&1"))?;
         ensure!(printed.contains("% of the data"), "no progress was shown: {printed}");

@@ -56,7 +56,7 @@ impl Operation {
         use Operation::*;
         use RecordState::{Alone, Copying, Paired, Pairing};
         match task {
-            Task::Read | Task::DeleteReplaced => &[AwaitAnswer],
+            Task::Read | Task::EndQueries | Task::DeleteReplaced => &[AwaitAnswer],
             Task::Adopt => {
                 &[RequireCompleteCopy, Store(Alone), InstallSettings, Reload, AwaitAnswer]
             }
