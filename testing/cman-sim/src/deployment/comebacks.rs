@@ -30,6 +30,8 @@ const STALL: Duration = Duration::from_millis(1500);
 const STALL_INTERVAL: Duration = seconds(8);
 /// Long enough for nodes that boot to get a later view than a survivor has skipped to (LK-14).
 const SURVIVOR_ALONE: Duration = seconds(90);
+/// A keeper has begun its work within this time after the grant of the lock.
+const LATE_START: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Comeback {
@@ -219,10 +221,20 @@ impl Deployment<'_> {
         self.wait_until(FENCING, |this| this.common_member().is_some())?;
         // If the others have begun a job meanwhile, its higher token ends all locks of the
         // survivor, which then stops its service in order (LK-11).
-        let has_rival = others.iter().any(|&host| {
+        let has_begun_work = others.iter().any(|&host| {
             (0..RESOURCES).any(|index| self.keepers.began_at(host, index) > revived_at)
         });
-        self.run_for(FENCING)?;
+        // So does a lock that was granted to them just before the merge, and is used after it.
+        let merged = self.world.hosts[survivor].view().map(|view| view.id.epoch);
+        self.run_for(LATE_START)?;
+        let has_late_work = others.iter().any(|&host| {
+            (0..RESOURCES).any(|index| {
+                self.keepers.began_at(host, index) > revived_at
+                    && Some(self.keepers.epoch_of_grant(host, index)) < merged
+            })
+        });
+        let has_rival = has_begun_work || has_late_work;
+        self.run_for(FENCING - LATE_START)?;
 
         let may_move = has_rival || target.service.failback;
         let has_moved = self.keepers.starts[target.index] > starts;

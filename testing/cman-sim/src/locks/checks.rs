@@ -45,6 +45,12 @@ impl Keepers {
         self.hosts[host].began[index]
     }
 
+    /// The epoch of the view in which a host got the lock for that beginning.
+    pub(crate) fn epoch_of_grant(&self, host: usize, index: usize) -> Epoch {
+        let (token, _) = self.hosts[host].tokens[index];
+        Epoch(token >> GRANT_BITS)
+    }
+
     /// Whether two members of one view hold the same lock, which the cluster can know (LK-11).
     pub(crate) fn has_rivals(&self, world: &World) -> bool {
         (0..RESOURCES).any(|index| {
