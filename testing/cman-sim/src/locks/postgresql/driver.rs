@@ -261,6 +261,8 @@ fn query(instance: &Instance, server: &Server, generation: u64) -> Reading {
         role: if server.is_standby { Role::Standby } else { Role::Primary },
         position: if knows_position { instance.data.map(|data| data.end.offset) } else { None },
         replayed: server.is_standby.then_some(server.replayed),
+        awaits_wal: server.is_standby
+            && instance.data.is_some_and(|data| server.replayed == data.end.offset),
         is_streaming: server.upstream.is_some(),
         follower: follower.map(|standby| standby.progress),
         problem: problem.map(str::to_owned),
