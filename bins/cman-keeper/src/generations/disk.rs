@@ -1,8 +1,11 @@
 //! Checks and writes the *mark* of a file system, which says how far the data on it has come
 //! (KP-48). The mark is an extended attribute of its root directory, which only root can see.
 //!
+//! A *generation* is a mark together with the UUID of its file system. Each node keeps the latest
+//! generation of every mount in its *book*, and refuses a disk whose mark is behind the book.
+//!
 //! A disk may hang, so only short-lived processes read and write marks. Such a process reports the
-//! new mark in the table of locks, where the *keeper* of each node finds it.
+//! new generation in the table of locks, from which each node's [keeper](crate) updates its book.
 
 use super::book_file;
 use crate::{
@@ -135,8 +138,12 @@ pub(crate) fn check_unit(run_dir: &Path, unit: &str) -> crate::Result<()> {
 pub(crate) fn renew(run_dir: &Path, service: &str, directory: &str) -> crate::Result<()> {
     let book = book_file::read(run_dir);
     let root = Root::open(directory)?;
-    // The directory has no mark if the disk has just been unmounted. A disk that was refused keeps
-    // its old mark, or it would catch up with the right one.
+    // Only the disk with the service's latest data gets a new mark:
+    // - The book and the directory must both have a mark. The directory has none if the disk has
+    //   just been unmounted.
+    // - Another identity means that this disk has other data.
+    // - A lower number means that this disk is an old copy. Renewals would raise its number until
+    //   it reached the one in the book, and the copy would then pass as current.
     if let Some((known, found)) = book.get(service, directory).zip(root.mark()?)
         && found.identity == known.mark.identity
         && found.number >= known.mark.number

@@ -62,6 +62,8 @@ impl Exchange {
         if !book.is_empty() {
             self.retire_removed_services(&mut book, daemon)?;
 
+            // An empty book leaves nothing to renew, so the thread for renewals starts only now.
+            // That thread never ends, so the process must start it only once.
             static RENEWAL: Once = Once::new();
             RENEWAL.call_once(|| renewal::start(self.run_dir.clone()));
         }
@@ -89,6 +91,7 @@ impl Exchange {
             self.configured = Some((config.config_version, names));
         }
         if let Some((_, names)) = &self.configured {
+            // The closure selects the services to keep. All others are retired.
             book.retire(|service| names.contains(service));
         }
         Ok(())
@@ -102,7 +105,10 @@ impl Exchange {
             let key = (service.to_owned(), directory.to_owned());
             let is_published = former.get(&key).is_some_and(|(known, _)| known == generation);
 
-            // If several nodes have begun to publish the same, the one with the lowest id goes on.
+            // This node does not begin to publish a generation that another node reports. If
+            // several have begun at once, only the one with the lowest id goes on. But a node never
+            // withdraws in favor of the *writer*, the short-lived process that wrote the mark: the
+            // writer's report ends with that process, and the table might then have none.
             let is_left_to = |(node, report): &(NodeId, GenerationReport)| {
                 (&*report.service, &*report.directory) == (service, directory)
                     && report.generation == *generation

@@ -1,5 +1,9 @@
-//! Renews the generation of each disk that a service is writing to (KP-48). A snapshot that was
-//! taken while the service ran would otherwise count as current until the next start.
+//! Renews the mark of each disk that a service is writing to (KP-48).
+//!
+//! A *mark* is an identity and a counter that are stored in a file system. The nodes remember the
+//! latest mark as the disk's *generation*, and refuse a disk whose counter is lower. A *renewal*
+//! raises the counter. Without renewals, a snapshot that was taken while the service ran would
+//! count as current until the next start.
 
 use super::book_file;
 use crate::{
@@ -75,7 +79,9 @@ fn written_bytes(device: &str) -> Option<u64> {
 /// Renews a mark in a process of its own, because the disk may hang or be frozen. Returns whether
 /// that has succeeded.
 pub(crate) fn renew_in_child(run_dir: &Path, service: &str, directory: &str) -> bool {
-    // Without quorum, nobody would hear of it, and a stop must not be delayed.
+    // Without quorum, the other nodes would not learn of the new mark, so a renewal is useless.
+    // It could also do harm: this function runs before the unmount when a service stops, and a node
+    // that has lost quorum has to finish that stop before another node takes the service over.
     let has_quorum = LeaseReader::open(run_dir).is_ok_and(|lease| lease.is_quorate());
     if !has_quorum || book_file::read(run_dir).get(service, directory).is_none() {
         return false;

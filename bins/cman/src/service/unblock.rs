@@ -2,6 +2,9 @@
 //!
 //! Such a unit stays *blocked* on every node, because it may be enabled, and would start on all of
 //! them at once (KP-50). This command ends that on one node.
+//!
+//! The command also releases an instance of PostgreSQL that was one of a replicated pair. Such an
+//! instance can start only as a standby, until this command makes it a writable database (PG-09).
 
 use super::composition::names_unit;
 use crate::{
@@ -30,7 +33,8 @@ struct Unblocked<'a> {
 }
 
 /// Unblocks the `named` units together with the others of their former services, or all units that
-/// have left their service if none is named.
+/// have left their service if none is named. If the only named unit is that of a former PostgreSQL
+/// standby, makes that database writable instead.
 pub(crate) fn run(
     cluster: &Cluster,
     named: &[String],
@@ -135,6 +139,8 @@ fn kept_blocks() -> impl Iterator<Item = String> {
 /// Marks all blocks as ones that an operator may lift, because this machine is leaving its cluster.
 pub(crate) fn retire_all() -> Result<(), Failure> {
     let Ok(old) = fs::read_to_string(BLOCK_LIST_FILE) else { return Ok(()) };
+    // The empty list stands for a node without services. `after` adds the old blocks to it as
+    // `former` ones, which are the kind that `run` may lift.
     let list = BlockList::default().after(&BlockList::parse(&old));
     replace_file::replace(Path::new(BLOCK_LIST_FILE), None, list.to_string().as_bytes())
         .map_err(|error| Failure::of(format!("Cannot change {BLOCK_LIST_FILE}: {error}.")))

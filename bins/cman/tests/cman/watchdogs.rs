@@ -1,5 +1,8 @@
-//! Tests what the commands say about watchdogs without a running cluster: that the one of a virtual
-//! machine does not count as fencing (FR-21), and which timeout fits the tolerance.
+//! Tests what the commands say about watchdogs without a running cluster: whether a watchdog counts
+//! as fencing (FR-21), and which timeout fits the tolerance.
+//!
+//! The watchdog of a virtual machine is paused together with the machine. So it does not count,
+//! except if all services with fencing keep their data on DRBD, where a lost primary cannot write.
 //!
 //! The machine that runs the tests may or may not be virtual, so each test puts a stand-in for
 //! `systemd-detect-virt` into the `PATH`.
@@ -67,11 +70,15 @@ fn the_watchdog_of_a_virtual_machine_counts_only_for_replicated_data() {
 fn a_new_tolerance_prints_its_watchdog_timeout_and_the_cost() {
     let machine = physical_machine(WATCHDOG);
     let printed = messages(&machine, "config tolerate 10s");
+    // The timeout is the tolerance plus 1 s, which is 6 s more than the default timeout of 5 s.
+    // A failover takes about 11 s to detect the loss, about 3 s for the stop of programs and for
+    // margins, and the 11 s of the timeout.
     for words in ["is now 11 s", "6 s slower", "waits for the watchdog takes about 25 s"] {
         assert!(printed.contains(words), "{words}: {printed}");
     }
     assert!(!printed.contains("may be reset"), "{printed}");
 
+    // 30 s is the longest timeout. The message ends with "but it cannot be set any higher".
     let printed = messages(&machine, "config tolerate 1m");
     assert!(printed.contains("30 s does not cover a pause of 60 s, but it cannot be"), "{printed}");
 }

@@ -1,13 +1,18 @@
-//! The part of the PostgreSQL model that describes the keepers (PG-03 to PG-05). A *keeper* is the
-//! program that runs the service on a node.
+//! The part of the PostgreSQL model that describes the keepers (PG-03 to PG-05), which the
+//! [introduction of the model](super) presents.
 //!
-//! A node is *confirmed* while it holds a grant of its *copy lock* during which its partner has
-//! seen it catch up. It *seizes* the partner's copy lock before it goes alone, and then has the
-//! *mark* until it has *paired* again.
+//! Each node has a cluster lock for its copy of the data, its *copy lock*. A *token* is the number
+//! that identifies one grant of that lock. When the partner has seen the copy catch up, the partner
+//! confirms the token. The node is then *confirmed* until it loses the lock.
 //!
-//! A real keeper needs a reason to release a lock or to go alone, such as a timeout. This one may
-//! do so at any time. And what a real keeper last saw of its partner may be of any age, so this one
-//! pairs without having seen the partner's token.
+//! To *go alone* is to let commits stop waiting for the partner. A node first *seizes* (takes) the
+//! partner's copy lock, so that the partner is no longer confirmed. The node then stores the
+//! *mark*, a record that its own copy has every commit. It keeps the mark until it has *paired*
+//! again, which means that commits wait for the partner and the partner has caught up.
+//!
+//! A real keeper needs a reason to release a lock or to go alone, such as a timeout. The model's
+//! keeper may do so at any time. And what a real keeper last saw of its partner may be of any age,
+//! so the model's keeper pairs without having seen the partner's token.
 
 use super::{
     Mutant, Node, Transition,
@@ -127,7 +132,9 @@ impl Node {
 
 impl Transition<'_> {
     pub(super) fn run_keeper(&mut self, step: KeeperStep) -> Option<()> {
-        // A keeper carries out one task at a time, so a repair keeps it from most steps.
+        // A keeper carries out one task on its server at a time, so a repair keeps it from most
+        // steps. But its locks come and go independently of that task, so `StartService` and
+        // `Seize` are not excluded here. Their own conditions have to rule out a copy under repair.
         let is_repairing = self.own.keeper.repair != Repair::None;
         match step {
             KeeperStep::ReleaseCopyLock => self.release_copy_lock(),
@@ -174,6 +181,8 @@ impl Transition<'_> {
         if !self.has_mutant(Mutant::ConfirmsWithoutTarget) {
             self.stream_to_partner()?;
         }
+        // `confirms` stands for a confirmation that is still on its way. A partner that is already
+        // confirmed would learn nothing from another one, so none is recorded.
         self.own.keeper.confirms = !self.partner.keeper.is_confirmed;
         Some(())
     }

@@ -61,23 +61,27 @@ fn a_seizure_must_be_remembered_if_a_clock_can_stop() {
     assert_safe(with_running_clocks(Mutant::SeizureIsForgotten));
 }
 
-/// The paused node may meet only the third node, or only its partner after a reboot (LK-22).
+/// A node that was absent during a seizure has to learn of it from whichever node it meets next.
+/// That may be only the third node, or only its partner after the partner has rebooted (LK-22).
 #[test]
 fn a_seizure_must_be_on_the_disk_of_each_member() {
     assert_pause_loses_a_commit(ThirdNode, Mutant::OtherDisksAreNotAwaited);
     assert_pause_loses_a_commit(Witness, Mutant::OwnDiskIsNotAwaited);
 }
 
-/// The witness names the paused node again as soon as it is in a view with its partner, which may
-/// die before it has told of the seizure (LK-22).
+/// The *witness* is a tie-breaker that votes only for members of the last view that it has
+/// recorded. A paused node resumes and enters a view with its partner, so it can get that vote
+/// again. If the partner dies before the sync has reported the seizure, the resumed node has quorum
+/// with an old copy, and does not know that the copy is old (LK-22).
 #[test]
 fn a_sync_that_does_not_end_must_count_as_a_seizure() {
     assert_pause_loses_a_commit(Witness, Mutant::UnfinishedSyncIsIgnored);
     assert_pause_loses_a_commit(Witness, Mutant::UnsyncedMemberIsNeverLost);
 }
 
-/// Nothing is stored about a member. If it is paused during the sync, it never learns that it has
-/// lost the service (LK-22).
+/// A seizure is stored only if the owner of the lock is absent, not if the owner is a member of the
+/// view. But a member may be paused during the sync, before it learns that it has lost the service.
+/// If its copy lock were seized then, no record would stop it from resuming the service (LK-22).
 #[test]
 fn a_seizure_must_wait_until_a_member_has_released_the_service() {
     assert_pause_loses_a_commit(ThirdNode, Mutant::HolderOfServiceIsSeized);
@@ -106,14 +110,19 @@ fn only_a_node_whose_commits_will_wait_may_confirm() {
     assert_loses_a_commit(Mutant::PairsWithoutCheckpoints);
 }
 
-/// The old server may catch up while an older copy is on its way to replace it (PG-03, PG-04).
+/// A repair reads the partner's data, and later replaces the node's copy by that data. In between,
+/// the old copy may receive further commits, which the replacement lacks. So the node must give up
+/// its copy lock, and be confirmed only when the replacement has caught up (PG-03, PG-04).
 #[test]
 fn a_repaired_copy_must_be_confirmed_anew() {
     assert_loses_a_commit(Mutant::LockIsKeptDuringRepair);
     assert_loses_a_commit(Mutant::ConfirmsWithoutTarget);
 }
 
-/// A former primary may still be running, and offer its old data (PG-02, PG-04, PG-07).
+/// A node that has gone alone has commits that its partner lacks. The partner may still be running
+/// as a primary, so a repair could replace the only whole copy by the partner's old data. The mark
+/// forbids that repair, so the mark must survive a reboot, and stay until the partner has caught up
+/// (PG-02, PG-04, PG-07).
 #[test]
 fn the_mark_must_protect_the_only_whole_copy_from_a_repair() {
     assert_loses_a_commit(Mutant::MarkedCopyIsRepaired);

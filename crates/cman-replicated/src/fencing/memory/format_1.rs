@@ -1,7 +1,8 @@
 //! Reads the fencing [`Memory`] that releases before 0.8.0 have stored.
 //!
-//! That format does not say in which view a node was last seen. The view that began the node's
-//! period takes its place, because the node was a member in it.
+//! That format lacks `seen_in`, the last view in which a node is known to have been a member. It
+//! does have the node's last *period* of membership, whose number is the epoch of the view that
+//! began the period. The node was a member of that view, so the upgrade uses it as `seen_in`.
 
 use super::{Memory, NodeRecord};
 use crate::fencing::{AbsentState, FenceRecord, GuardPromise, writers::Writers};
@@ -14,7 +15,8 @@ use cman_wire::{
 };
 use std::collections::BTreeMap;
 
-/// A fencing with this agent is none. Its time is the streak of the witness.
+/// The old format had no field for [`Memory::streak`], and stored that value in a fake record of a
+/// fencing. Such a record has this label as its `agent`, and the value in `at`.
 const STREAK_LABEL: &str = "witness streak";
 
 struct OldMemory {

@@ -29,7 +29,8 @@ fn held_locks() -> HeldLocks {
     HeldLocks::default().next(EPOCH, [(LockName::new("ab").unwrap(), Token(9))].into())
 }
 
-/// A memory in which every optional field is set.
+/// The content of the oldest sample, in which every optional field of a node's record is set.
+/// Later releases have added `streak` and `seizures`, which the tests of those releases fill in.
 fn memory() -> Memory {
     let record = NodeRecord {
         period: 5,
@@ -76,12 +77,14 @@ fn the_memory_of_release_0_4_0_is_read() {
 #[test]
 fn the_streak_of_release_0_5_0_is_read() {
     let mut expected = Memory { streak: Some(5), ..memory() };
-    // The streak had the place of a fencing.
+    // That format had no field for the streak, and stored it as a fake `last_fencing` of a node.
+    // The upgrade moves the value to `streak`, which leaves that node without a last fencing.
     expected.nodes.get_mut(&NODE).unwrap().last_fencing = None;
 
     assert_eq!(read_sample(WRITTEN_BY_0_5_0), expected);
 }
 
+/// This sample has the present format, so it must not go through the upgrade in [`read_sample`].
 #[test]
 fn the_memory_of_release_0_8_0_is_read() {
     let seizures = [(NODE, Seizure { epoch: EPOCH })].into();

@@ -1,5 +1,9 @@
 //! Tests that a successor mounts a shared disk only after a fencing for which there is evidence
 //! (FR-15, FR-21, FR-23, FR-24). The lost machine stands still, and later continues.
+//!
+//! The test machines share one kernel, so n2 could see that n1 has the disk mounted, which a real
+//! successor cannot. `disk.separate` prevents that by giving n2 its own loop device on the same
+//! data. The tests keep that device in `_device` until they end.
 
 use super::{HAS_STANDBY, INSTALL_APP, expect_refusal, fenced_cluster, wait_for_status};
 use crate::cluster;
@@ -77,6 +81,7 @@ fn the_watchdog_of_a_virtual_machine_is_no_fallback_for_its_hypervisor() -> Resu
     machines.run_on(&all, "rm /root/locked")?;
     machines.run(3, "cman service move db n1")?;
     machines.repeat(3, HAS_STANDBY, TIMEOUT)?;
+    // The fault: n1 is killed, as a reset by its watchdog would do.
     machines.act_as_watchdog(1)?;
     machines.repeat(2, "pidof app", TIMEOUT)?;
     let actions = actions(&machines)?;
@@ -102,6 +107,7 @@ fn a_watchdog_counts_once_it_has_passed_its_test() -> Result<()> {
     machines.repeat(3, "! cman status --json | grep watchdog-unproven", TIMEOUT)?;
     machines.run(3, "cman service move db n1")?;
     machines.repeat(3, HAS_STANDBY, TIMEOUT)?;
+    // The fault: n1 is killed, because its fake watchdog cannot reset it.
     machines.act_as_watchdog(1)?;
     machines.repeat(2, "pidof app", TIMEOUT)
 }
@@ -144,7 +150,9 @@ fn reservations_count_only_for_the_disks_that_they_cover() -> Result<()> {
     machines.run_on(&machines.all(), &format!("{INSTALL_APP}\n{INSTALL_AGENTS}"))?;
     expect_refusal(&machines, 1, "cman --yes fence add n1 fence_scsi", &["needs `devices`"])?;
 
-    // The disks of this test have no reservations, so the test of each device fails.
+    // `fence add` can test a `fence_scsi` device only after it has added the device. That test
+    // fails, because these disks have no SCSI reservations. So the command fails too, but the
+    // device stays in the configuration, which is all that is needed here.
     let add = "for id in 1 2 3; do
         cman --yes fence add n$id fence_scsi devices=/dev/other key=$id || true
     done";
