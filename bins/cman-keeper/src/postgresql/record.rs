@@ -1,9 +1,13 @@
 //! What cman has stored about this node's copy of a database (PG-02).
 //!
-//! The *record* is one small file, whose name is its state. A rename needs no free space, so a node
-//! can go alone on a full disk. PostgreSQL includes the files of this directory that end in
-//! `.conf`. The record has such a name only in the state `Alone`, and then clears the synchronous
-//! standby. So commits can never stop waiting for the standby before that is stored.
+//! The *record* is one small file, whose name is its state. In the state `Alone`, the commits of a
+//! primary do not wait for its standby. That state and `Pairing` are called the *mark*, and prove
+//! that this copy has every commit.
+//!
+//! A rename needs no free space, so the state can change on a full disk. PostgreSQL includes the
+//! files of this directory that end in `.conf`. The record has such a name only in the state
+//! `Alone`, and its content then clears the synchronous standby. So commits can never stop waiting
+//! for the standby before that is stored.
 
 use super::{
     Result, cannot,
@@ -69,15 +73,15 @@ pub(super) fn read(instance: &Instance) -> Result<Option<Stored>> {
     Ok(found)
 }
 
-/// The record, if it is about the database in the data directory. While a copy is being made, there
-/// may be none.
+/// The record, if it is about the database in the data directory. While a copy is being made, the
+/// record counts even if that directory is missing.
 pub(super) fn of_database(instance: &Instance, places: &Places) -> Result<Option<Record>> {
     let Some(Stored { record, system_id }) = read(instance)? else { return Ok(None) };
     Ok(match places.control()? {
         None if record.state == RecordState::Copying => Some(record),
         None => None,
         Some(control) if control.system_id != system_id => None,
-        // The mark vouches for the directory that had it, and not for a backup of that.
+        // Somebody has put a backup in place of the directory for which the mark was stored.
         Some(control)
             if record.state.is_mark() && control.checkpoint < noted_checkpoint(instance) =>
         {

@@ -58,8 +58,13 @@ impl ReplicatedState {
         self.locks.set_seizable(seizable);
     }
 
-    /// A member that has lost its memory counts as complete again from now on. If only it knew of a
-    /// seizure, nobody would. So the members assume one for each absent node.
+    /// Makes up for seizures that were lost with a damaged disk. Call it when the members have
+    /// decided how far they trust their stored memories.
+    ///
+    /// A member whose memory was lost begins a new one at that decision, and nothing shows the loss
+    /// afterwards. It may have been the only node that had stored a seizure. So the members record
+    /// one for each absent node. With [`Trust::All`] that is unnecessary, because the intact
+    /// memories are then known to have everything.
     pub(super) fn assume_forgotten_seizures(&mut self, epoch: Epoch) {
         let members = self.member_nodes();
         let state = &mut self.fencing.state;
@@ -68,12 +73,20 @@ impl ReplicatedState {
         }
         let absent = self.locks.working_nodes().filter(|node| !members.contains(*node));
         merge(&mut state.seizures, absent.map(|node| (node, Seizure { epoch })), Ord::max);
-        // A real seizure in this view must not count on earlier acknowledgements.
+        // This makes the members store and acknowledge again. Otherwise a real seizure in this view
+        // would find its record here, and take it for stored.
         self.persistence.on_report();
     }
 
-    /// A new streak shows that the witness has begun to name a node that it had left out (W-20).
-    /// That may be this node, named by a partner that has gone again before the two had a view.
+    /// Notices that this node may have been left behind, if it gets its quorum from a witness.
+    ///
+    /// The witness votes only for the nodes that its last record lists. A paused node drops out of
+    /// that list, and normally gets back in through a view with its partner, which tells it of the
+    /// seizure. But the partner may list it again, and then die before that view has formed.
+    ///
+    /// The only trace of that is the *streak*, a number that the witness changes whenever a node
+    /// gets back into the list (W-20). Members that are a majority need no such trace, because one
+    /// of them has stored the seizure.
     pub(super) fn follow_streak(&mut self, votes: &impl Votes) {
         let streak = votes.witness_streak();
         if streak.is_none() || self.is_syncing() {

@@ -27,6 +27,7 @@ pub(crate) struct ServiceStanding {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a service has one, and never moves it")]
 pub(crate) enum Replica {
     Drbd(drbd::Replica),
     Postgresql(postgresql::Replica),

@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 
 /// An event that concerns one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "inputs are handled one at a time")]
 pub enum Input {
     /// A configuration has been read. The plan is `None` if that configuration no longer gives this
     /// node the service with the same addresses and *steps*: its mounts, systemd units, OCF agents

@@ -3,8 +3,8 @@
 //!
 //! PostgreSQL does not say why a standby fails to follow. So the remedies are tried from the
 //! mildest to the most expensive: a start, a *rewind* to the point at which the two copies have
-//! diverged, and a new copy. The last two need a *source*: a partner that runs the service with the
-//! mark, and therefore has every commit.
+//! diverged, and a new copy. The last two need a *source*: a partner that has been running the
+//! service alone, and therefore has every commit.
 
 use super::{Reading, Role, Task};
 use crate::copies::ServiceStanding;
@@ -18,7 +18,8 @@ const START_PAUSE_MAX: Duration = Duration::from_secs(10);
 const STARTS_MAX: u32 = 5;
 /// A running standby that has made no progress for this long, or for the tolerance, is rewound.
 const REWIND_AFTER: Duration = Duration::from_secs(4);
-/// The same for a server that has not come up, and for a new copy.
+/// The longer wait before a server that has not come up is rewound, and before a copy that has been
+/// rewound in vain is replaced.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A copy that cannot follow although it is new has another problem. Copying it again loads the
 /// primary, so that is done only this often.
@@ -118,7 +119,8 @@ impl Repair {
         };
 
         if reading.is_streaming {
-            // After a crash, the replay begins at an earlier point, and that is progress too.
+            // If the server crashes later, its replay begins at an earlier point. That has to count
+            // as progress, so the furthest point is forgotten.
             self.furthest_replayed = None;
             self.stuck_since = None;
         } else if reading.replayed > self.furthest_replayed {

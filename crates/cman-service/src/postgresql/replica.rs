@@ -4,6 +4,23 @@
 //! This file chooses the next task from the last reading, and from whether the service is *active*
 //! on this node. It keeps no plan across tasks, so a keeper that restarts, or a server that changes
 //! behind its back, is no special case.
+//!
+//! The *record* on the node's disk says how the copy stands to that of the partner. A primary goes
+//! round these states:
+//!
+//! ```text
+//! Paired: each commit waits for the standby
+//!    |  "going alone": before a promotion, or when the standby fails
+//! Alone: commits do not wait
+//!    |  the standby has nearly caught up
+//! Pairing: commits wait again
+//!    |  the standby has all earlier commits too
+//! Paired
+//! ```
+//!
+//! `Alone` and `Pairing` are called the *mark*: they prove that this copy has every commit. A
+//! record counts only if it has the *generation* of the configuration, a number that rises whenever
+//! an operator chooses one copy over the other.
 
 use super::{
     PostgresqlInput, Reading, RecordState, Role, Task,
@@ -254,8 +271,8 @@ impl Replica {
         self.locks.finish(service, report)
     }
 
-    /// Both nodes have the mark only if one of them was restored from a snapshot. If the partner
-    /// stops reporting, that proves nothing, so the doubt remains.
+    /// Both nodes have the mark only if one of them was restored from a snapshot, and then neither
+    /// mark can be trusted. That doubt remains if the partner stops reporting.
     fn follow_marks(&mut self) {
         let partner = self.locks.partner;
         if let Some(partner_has_mark) = partner.has_mark
@@ -296,7 +313,10 @@ impl Replica {
         let reading = self.last()?;
         let partner = &self.locks.pair()?.partner_name;
         if reading.role == Role::Standby {
-            // Every promotion begins alone, so two nodes never create the same timeline.
+            // A standby goes alone before each promotion, even in a planned move. Its partner then
+            // has to follow it before it can be promoted in its turn. Two independent promotions
+            // would give their different histories the same number, which PostgreSQL calls the
+            // timeline, and a rewind could not tell them apart.
             let is_ready = self.is_current() && !replay::is_behind(reading);
             return is_ready.then(|| format!("{partner} has to follow the promotion"));
         }
@@ -315,9 +335,13 @@ impl Replica {
     /// A paired node may go alone only after it has seized the partner's copy lock, and only while
     /// it runs the service (PG-05).
     fn advance_seizure(&mut self, now: Instant, service: ServiceStanding) {
+        // A primary needs no confirmation from its partner. It had every commit when this keeper
+        // promoted it, and all later commits are its own. That holds even if it has stopped
+        // answering.
+        let has_written_last = self.was_promoted && self.role() != Role::Standby;
         let may_go_alone = service.is_active
             && self.state() == Some(RecordState::Paired)
-            && (self.is_current() || (self.was_promoted && self.role() != Role::Standby));
+            && (self.is_current() || has_written_last);
         if !may_go_alone {
             self.locks.stop_seizing();
             return self.synchrony.stop_leaving();
@@ -404,7 +428,9 @@ impl Replica {
             None | Some(RecordState::Copying) if is_running => Some(stop),
             None | Some(RecordState::Copying) => self.has_source().then_some(Task::Copy),
             Some(_) if reading.role == Role::Primary || reading.needs_restart => Some(stop),
-            // The pairing was interrupted. A node with the mark must not stream.
+            // The service has stopped during a pairing. As a standby in this state, the server
+            // would stream from the partner, whose WAL must not get into the only complete copy.
+            // The state `Alone` turns the streaming off.
             Some(RecordState::Pairing) => Some(Task::GoAlone),
             Some(_) => self.repair.task(now, reading, service),
         }

@@ -1,7 +1,7 @@
 //! What a node tells its service, its partner and the operator about its copy of a PostgreSQL
 //! database (PG-10).
 
-use super::{Record, RecordState, Replica, Role, Task};
+use super::{Reading, Record, RecordState, Replica, Role, Task};
 use crate::copies::{Report, ServiceStanding};
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
 
@@ -120,26 +120,30 @@ impl Replica {
 
         let is_incomplete =
             reading.record.is_none_or(|record| record.state == RecordState::Copying);
-        // Without its keeper, the partner never confirms this copy, however well that follows.
-        let is_following =
-            reading.is_streaming && self.locks.partner.generation == self.generation();
-        let is_starting = match reading.role {
-            Role::Starting => !self.repair.is_replay_stalled(),
-            _ => self.repair.is_coming_up(),
-        };
-        let is_catching_up =
-            self.failed.is_none() && reading.problem.is_none() && (is_following || is_starting);
         if is_incomplete {
             CopyState::Incomplete
         } else if self.state().is_none() {
             CopyState::OutOfDate
-        } else if is_catching_up {
+        } else if self.is_catching_up(reading) {
             CopyState::Resynchronizing
         } else if is_up {
             CopyState::OutOfDate
         } else {
             CopyState::Unknown
         }
+    }
+
+    /// Whether a complete copy that is not current will become so without a repair.
+    fn is_catching_up(&self, reading: &Reading) -> bool {
+        // Streaming leads to a current copy only if the partner's keeper is there to confirm it. A
+        // keeper that does not report shows no generation.
+        let is_following =
+            reading.is_streaming && self.locks.partner.generation == self.generation();
+        let is_starting = match reading.role {
+            Role::Starting => !self.repair.is_replay_stalled(),
+            _ => self.repair.is_coming_up(),
+        };
+        self.failed.is_none() && reading.problem.is_none() && (is_following || is_starting)
     }
 
     /// What this node tells the cluster about its copy; `None` before the first reading.
@@ -164,6 +168,7 @@ impl Replica {
         Some(Report {
             copy,
             confirms: self.synchrony.confirms,
+            // A copy that is newer than the configuration keeps the partner from starting, too.
             has_mark: self.claims_last_write(),
             generation: self.generation(),
             is_source,

@@ -21,13 +21,13 @@ pub const LIMITS: [(&str, &str); 5] = [
 /// The settings that a record in the state `Alone` clears.
 pub const CLEARED_WHILE_ALONE: [&str; 2] = ["synchronous_standby_names", "primary_conninfo"];
 
-/// cman can change these without being told, so an override of them is no problem.
+/// An operator may override these settings of cman, because no commit depends on their values.
 const ADJUSTABLE: [&str; 2] = ["listen_addresses", "wal_retrieve_retry_interval"];
 
 const ON: &[&str] = &["on", "true", "yes", "1"];
 
-/// The operator's settings on which the promise rests, each with the values that are safe. The
-/// first value is the one to advise.
+/// The operator's settings that could make a failover lose a commit, each with the values that are
+/// safe. The first value is the one to advise.
 pub const REQUIRED: [(&str, &[&str]); 10] = [
     ("fsync", ON),
     ("full_page_writes", ON),
@@ -82,7 +82,7 @@ pub fn own(generation: u64, connection: &str) -> Values {
         ("synchronous_standby_names", format!("ANY 1 ({name})")),
         ("primary_conninfo", format!("{connection} application_name={name}")),
         ("primary_slot_name", String::new()),
-        // The archive may have the history of a timeline that has left this copy behind.
+        // From an archive, a standby could fetch WAL of an earlier promotion that was given up.
         ("restore_command", String::new()),
         ("recovery_target_timeline", "latest".to_owned()),
         ("hot_standby", "on".to_owned()),

@@ -1,5 +1,9 @@
 //! Tests the decisions about one node's copy of a PostgreSQL database, and about its settings. The
 //! simulator runs both copies together.
+//!
+//! A standby is *confirmed* when its partner has seen it catch up. A node *seizes* the copy lock of
+//! its partner to end such a confirmation, and then stores the state `Alone`, which is called the
+//! *mark*. A *source* is a primary with the mark, from which the other copy may be repaired.
 
 use super::{
     Follower, PostgresqlInput, Reading, Record, RecordState, Replica, Replication, Role, Task,
@@ -16,6 +20,8 @@ use core::time::Duration;
 const GENERATION: u64 = 5;
 const TOKEN: u64 = 7;
 const PARTNER_TOKEN: u64 = 8;
+/// The token of any later grant of either copy lock.
+const LATER_TOKEN: u64 = 9;
 
 /// The copy on n2, whose partner is n1.
 struct Fixture {
@@ -131,7 +137,7 @@ fn a_standby_is_a_candidate_only_while_it_holds_a_confirmed_lock() {
     assert_eq!(fixture.copy_state(), CopyState::Current);
 
     fixture.tell(&CopyInput::Ended(CopyLock::Own));
-    fixture.tell(&CopyInput::Granted(CopyLock::Own, PARTNER_TOKEN + 1));
+    fixture.tell(&CopyInput::Granted(CopyLock::Own, LATER_TOKEN));
     fixture.run(5);
 
     let obstacle = fixture.replica.obstacle().unwrap();
@@ -148,7 +154,7 @@ fn a_promotion_follows_the_seizure_and_the_mark() {
     fixture.run(5);
     assert_eq!((&fixture.requests[..], &fixture.tasks[..]), (&[CopyLock::Partner][..], &[][..]));
 
-    fixture.tell(&CopyInput::Granted(CopyLock::Partner, PARTNER_TOKEN + 1));
+    fixture.tell(&CopyInput::Granted(CopyLock::Partner, LATER_TOKEN));
     fixture.run(1);
     assert_eq!(fixture.tasks, [Task::GoAlone, Task::Promote]);
 }
@@ -161,7 +167,7 @@ fn a_seizure_is_worthless_after_the_loss_of_the_own_lock() {
     fixture.run(1);
 
     fixture.tell(&CopyInput::Ended(CopyLock::Own));
-    fixture.tell(&CopyInput::Granted(CopyLock::Partner, PARTNER_TOKEN + 1));
+    fixture.tell(&CopyInput::Granted(CopyLock::Partner, LATER_TOKEN));
     fixture.run(5);
 
     assert_eq!(fixture.tasks, []);
@@ -225,6 +231,7 @@ fn neither_of_two_marks_counts() {
     fixture.see(PartnerView { has_mark: Some(true), is_source: true, ..view() });
     fixture.run(60);
 
+    // The partner disappears, which does not show that its mark was the false one.
     fixture.see(PartnerView::default());
     fixture.run(1);
 

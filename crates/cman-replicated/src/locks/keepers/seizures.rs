@@ -79,8 +79,9 @@ impl Locks {
             && entry.token.is_some_and(|token| token < self.seizures.first_valid_token)
     }
 
-    /// Ends the tenure if a keeper still holds a void lock, which takes a clock that has stood
-    /// still. Call this before any grant, so that the keeper learns of the loss first.
+    /// If a keeper still holds a void lock, takes all locks from this node's clients, as a loss of
+    /// quorum would. That happens only if the clock has stood still, because the lease would have
+    /// ended otherwise. Call this before any grant, so that the keeper learns of the loss first.
     pub(super) fn end_void_tenure(&mut self, now: Instant, out: &mut Outbox) {
         if !core::mem::take(&mut self.seizures.has_void_holders) {
             return;
@@ -101,7 +102,8 @@ impl Locks {
         let is_victims_service = |entry: &Entry| {
             entry.node == victim && entry.is_holder() && entry.terms.name.service() == Some(service)
         };
-        // The frozen writes of such a unit would go on, to a copy that the partner has left behind.
+        // A unit of this node whose lock is void may not have stopped yet. DRBD holds its writes
+        // back, and would let them through to the outdated copy after the seizure.
         let is_void_unit =
             |entry: &Entry| entry.terms.kind == LockKind::FencedUnit && self.is_void(entry);
         self.table.entries().any(|entry| is_victims_service(entry) || is_void_unit(entry))

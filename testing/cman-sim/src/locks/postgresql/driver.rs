@@ -89,7 +89,8 @@ impl Driver {
             around.world.log(host, || format!("begins {task:?} for PostgreSQL"));
         }
 
-        // An earlier keeper may have ended between storing the record and installing the settings.
+        // Like the real keeper, this installs the settings if an earlier keeper has ended just
+        // after storing the record.
         let instance = &mut database.instances[host];
         if instance.state_in(generation).is_some_and(|state| state != RecordState::Copying) {
             instance.installed = Some(generation);
@@ -140,7 +141,7 @@ impl Driver {
                 self.checkpoints.advance(instance, now, chance);
                 let has_checkpointed = self.checkpoints == Checkpoints::Done;
                 running.reading = Some(read(instance, running.generation, has_checkpointed, now));
-                // A keeper may have ended between storing the record and the reload.
+                // Like the real keeper, this makes up for a reload that an earlier one has missed.
                 if instance.answering_server(now).is_some() && !has_present_settings(instance) {
                     instance.reload(now, chance);
                 }
@@ -200,8 +201,8 @@ fn has_present_settings(instance: &Instance) -> bool {
 }
 
 impl Checkpoints {
-    /// They begin once a primary has read its present settings. They end only after its
-    /// checkpointer has run, which has then read those too.
+    /// The checkpoints begin when a primary has read its present settings. They end only when the
+    /// checkpointer has seen those settings too, and makes commits wait accordingly.
     fn advance(&mut self, instance: &mut Instance, now: Instant, chance: &mut Chance) {
         let Some(server) = instance.answering_server(now) else { return };
         let has_checkpointer_run = now >= instance.troubles.stalls_checkpointer_until

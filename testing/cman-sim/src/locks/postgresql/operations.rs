@@ -271,8 +271,9 @@ impl Context<'_> {
         }
     }
 
-    /// `pg_rewind` looks for the point at which the copies have diverged. If it fails, that is no
-    /// error of the task, because the record then calls for a new copy.
+    /// `pg_rewind` looks for the point at which the copies have diverged. Each `EndsTask` here is a
+    /// failure of that program. The task still succeeds, because the record then calls for a new
+    /// copy.
     fn begin_rewind(&mut self) -> Progress {
         let partner = self.database.partner(self.host);
         let Database { instances, timelines, .. } = &mut *self.database;
@@ -285,7 +286,8 @@ impl Context<'_> {
             return Progress::EndsTask(Ok(()));
         };
 
-        // "No rewind required"
+        // It finds no rewind necessary. It also does so, wrongly, if two different timelines have
+        // the same number.
         if fork == own.end || timelines.have_same_number(own.end, transfer.data.end) {
             *self.transfer = None;
             return Progress::Done;
@@ -295,7 +297,8 @@ impl Context<'_> {
             return Progress::EndsTask(Ok(()));
         }
 
-        // It takes the partner's WAL along, and does not notice if that no longer goes back so far.
+        // The copy gets the partner's WAL. If that no longer begins before the fork, the program
+        // still reports success, and the copy cannot get beyond the fork.
         let end = if source_oldest <= fork.offset { transfer.data.end } else { fork };
         transfer.data = Data { end, ..Data::at(fork) };
         own.is_damaged = true;
