@@ -28,9 +28,9 @@ const PAUSE_SECONDS_MAX: [u64; 4] = [4, 15, 45, 45];
 const EVENTS_MAX: u64 = 3;
 /// For how long the machines run after the last one has resumed, before anything is repaired.
 const AFTERMATH_MAX: Duration = Duration::from_secs(30);
-/// The partner of a paused machine may die during the pause, at most this long before its end.
+/// The partner of a paused machine dies at most this long before that resumes.
 const DEATH_LEAD_MAX: Duration = Duration::from_secs(20);
-/// Or the partner dies after the pause, and at most one of these times later.
+/// The limits for how long it lives beside the resumed machine instead.
 const MEETING_TIMES_MAX: [Duration; 2] = [Duration::from_millis(30), Duration::from_secs(3)];
 
 impl Deployment<'_> {
@@ -40,7 +40,7 @@ impl Deployment<'_> {
         // overlap outlast any limit, so such faults have to end first.
         self.wait_until(OVERLAP_MAX * 2, |this| !this.keepers.has_faulty_units(this.world))?;
         if self.once_in(2) {
-            self.let_third_node_coordinate()?;
+            self.make_third_coordinate()?;
         }
         if self.once_in(6) {
             self.toggle_maintenance(victim)?;
@@ -100,9 +100,9 @@ impl Deployment<'_> {
     }
 
     /// Reboots each host with a copy that is the coordinator, so that a third node takes that role.
-    /// The danger shows only if the paused machine finds the same coordinator when it resumes. It
-    /// would have to wait before it follows a new one, and would lose its lease meanwhile.
-    fn let_third_node_coordinate(&mut self) -> Check {
+    /// A resumed machine has to wait for the lease of any other coordinator, and loses its own
+    /// meanwhile, which would hide the danger.
+    fn make_third_coordinate(&mut self) -> Check {
         const REBOOT_TIME: Duration = Duration::from_secs(15);
         if self.living_hosts().len() <= 2 {
             return Ok(());
@@ -137,7 +137,7 @@ impl Deployment<'_> {
     /// The partner of a paused machine writes alone and dies. The paused one resumes, and gets
     /// quorum again before its lease ends. It must not go on with its stale copy.
     pub(crate) fn resume_after_missed_writes(&mut self, pauses_primary: bool) -> Check {
-        self.let_third_node_coordinate()?;
+        self.make_third_coordinate()?;
         let paused = 0;
         let partner = 1;
         let primary = if pauses_primary { paused } else { partner };
@@ -172,8 +172,6 @@ impl Deployment<'_> {
 
     /// Pauses a machine unless it is off, and returns when it will resume.
     fn stop_clock(&mut self, host: usize, length: Duration) -> Real {
-        // A stopped clock breaks an assumption of the leases, so their checkers are suspended. The
-        // checker of the commits is not.
         self.begin_breach();
         self.world.votes.may_split_brain = true;
         self.vary_rules();
@@ -191,6 +189,12 @@ impl Deployment<'_> {
             let seconds = self.world.wall_ms(host) / 1000;
             let _no_daemon = self.world.command(host, Command::SetWallClock { seconds });
         }
+
+        // Until its lease from before the pause has ended, a machine still shows its old view.
+        self.heal();
+        let hosts = self.world.hosts.iter();
+        let lease = hosts.map(|host| host.in_force().timing().token).max().unwrap_or_default();
+        self.run_for(lease)?;
         self.end_breach()
     }
 
