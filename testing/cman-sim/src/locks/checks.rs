@@ -73,7 +73,9 @@ impl Keepers {
         };
 
         // The keeper has also missed a loss of quorum if the node has a new tenure by now.
-        if programs.keeper.process.runs(world.now) {
+        let process = &programs.keeper.process;
+        // A new keeper learns the addresses from its daemon, so it needs one that responds.
+        if process.runs(world.now) && !process.has_unaware_daemon() {
             programs.attended_tenure = tenure;
         } else if tenure.is_none() || tenure != programs.attended_tenure {
             programs.lapsed_at = world.now;

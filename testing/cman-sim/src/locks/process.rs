@@ -58,6 +58,11 @@ impl Process {
         self.starts_at.is_none() && now >= self.frozen_until
     }
 
+    /// Whether the daemon has yet to notice that an earlier process was killed.
+    pub(super) const fn has_unaware_daemon(&self) -> bool {
+        self.unaware_daemon.is_some()
+    }
+
     pub(super) fn is_frozen(&self, now: Real) -> bool {
         self.starts_at.is_none() && now < self.frozen_until
     }
