@@ -24,6 +24,9 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of a late vote", "run --from 212 --seeds 1 --nodes 3"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
+    // A machine resumes with quorum and an outdated configuration, and rejects the third node
+    //
+    ("simulation of an outdated quorum", "run --only postgresql --from 1360 --seeds 1"),
     // A starting node must wait for the leases that it granted to expire before it adopts another
     // configuration, and that takes longer than a rejected node normally keeps running (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),

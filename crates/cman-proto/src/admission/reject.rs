@@ -330,6 +330,13 @@ impl Engine {
             Objection::DuplicateNode => true,
             _ if !reject.quorate => false,
             Objection::Deleted | Objection::Disallowed => true,
+            // The sender has missed a switch, as a machine does that is paused with its clock. It
+            // will follow, refuse (CF-14), or lose its quorum, and may then need this node's vote.
+            Objection::OtherConfig
+                if reject.reason == RejectReason::ConfigNewer && self.cfg.agreed =>
+            {
+                false
+            }
             // This node ends only after the two have had time to exchange their configurations.
             // That time starts only now, because a sender without quorum may be ignored or fall
             // silent.

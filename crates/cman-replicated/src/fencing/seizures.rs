@@ -71,11 +71,11 @@ impl ReplicatedState {
         if state.stored.incomplete_members.is_empty() || state.stored.trust == Some(Trust::All) {
             return;
         }
+        // The lost seizures were made in earlier views. A real one in this view must not find its
+        // record here, because it would take that for stored.
+        let assumed = Seizure { epoch: Epoch(epoch.0.saturating_sub(1)) };
         let absent = self.locks.working_nodes().filter(|node| !members.contains(*node));
-        merge(&mut state.seizures, absent.map(|node| (node, Seizure { epoch })), Ord::max);
-        // This makes the members store and acknowledge again. Otherwise a real seizure in this view
-        // would find its record here, and take it for stored.
-        self.persistence.on_report();
+        merge(&mut state.seizures, absent.map(|node| (node, assumed)), Ord::max);
     }
 
     /// Notices that this node may have been left behind, if it gets its quorum from a witness.

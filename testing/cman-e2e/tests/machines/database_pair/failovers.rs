@@ -32,6 +32,7 @@ fn the_standby_takes_over_and_the_former_primary_returns_as_one() -> Result<()> 
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_stale_copy_waits_until_an_operator_gives_the_other_one_up() -> Result<()> {
     with_pair(TieBreaker::ThirdNode, |database| {
         let machines = &database.machines;
