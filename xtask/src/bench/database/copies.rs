@@ -1,7 +1,7 @@
 //! Compares cman with Patroni, for a database that has a synchronous copy on each of two machines.
 //!
-//! With its defaults, Patroni tolerates an interruption of about 10 s, and cman one of 5 s. So cman
-//! is measured with both tolerances, and the ratios to Patroni come from the longer one.
+//! With its defaults, Patroni sits out longer interruptions than cman does. So its tolerance is
+//! measured first, and cman is set to the same. cman is then measured with its own default too.
 
 use super::{Goal, print_outage, replicator::Replicator};
 use crate::{
@@ -17,13 +17,12 @@ use cman_e2e::{
         interruptions::Interruption,
     },
 };
-use std::{path::Path, time::Duration};
+use std::{ops::RangeInclusive, path::Path, time::Duration};
 
 const DEFAULT_TOLERANCE: u32 = 5;
-const PATRONIS_TOLERANCE: u32 = 10;
 
 /// The lengths of the interruptions that are tried, in seconds.
-const INTERRUPTIONS: [u32; 3] = [8, 10, 12];
+const INTERRUPTIONS: RangeInclusive<u32> = 7..=12;
 
 /// How often Patroni renews its lease. The power cuts are spread evenly over that time.
 const PATRONIS_LOOP: Duration = Duration::from_secs(10);
@@ -36,7 +35,7 @@ const PGBENCH_RUN: &str = "--client 8 --jobs 2 --time 15 --no-vacuum postgres";
 struct Results {
     power_cuts: Vec<f64>,
     moves: Vec<f64>,
-    /// The longest of the [`INTERRUPTIONS`] that does no harm.
+    /// The longest interruption that was tried, and did no harm.
     tolerance: Option<u32>,
 }
 
@@ -48,10 +47,12 @@ pub(super) fn compare_with_patroni(
 ) -> Result<()> {
     let bench = Bench { rounds, interrupt };
     let cman = |tie_breaker, tolerance| Replicator::Cman { package, tie_breaker, tolerance };
-    let patroni = bench.outages_and_tolerance(&Replicator::Patroni)?;
-    let third_node =
-        bench.outages_and_tolerance(&cman(TieBreaker::ThirdNode, PATRONIS_TOLERANCE))?;
-    let witness = bench.outages_and_tolerance(&cman(TieBreaker::Witness, PATRONIS_TOLERANCE))?;
+    let patroni = bench.outages_and_tolerance(&Replicator::Patroni, INTERRUPTIONS)?;
+    let equal = patroni.tolerance.context("Patroni has not sat out the shortest interruption")?;
+    let measure_equal =
+        |tie_breaker| bench.outages_and_tolerance(&cman(tie_breaker, equal), equal..=equal);
+    let third_node = measure_equal(TieBreaker::ThirdNode)?;
+    let witness = measure_equal(TieBreaker::Witness)?;
     let usual = cman(TieBreaker::ThirdNode, DEFAULT_TOLERANCE);
     let quick_third_node = bench.outages(&usual, &usual.start()?)?;
     let with_witness = cman(TieBreaker::Witness, DEFAULT_TOLERANCE);
@@ -59,7 +60,7 @@ pub(super) fn compare_with_patroni(
 
     print_row("\nTolerance, seconds", "cman", "Patroni", "", "");
     let shown = |results: &Results| {
-        results.tolerance.map_or(format!("less than {}", INTERRUPTIONS[0]), |most| most.to_string())
+        results.tolerance.map_or(format!("less than {equal}"), |most| most.to_string())
     };
     print_row("third node", &shown(&third_node), &shown(&patroni), "", "");
     print_row("witness", &shown(&witness), &shown(&patroni), "", "");
@@ -96,10 +97,14 @@ impl Bench<'_> {
         replicator.settle(database)
     }
 
-    fn outages_and_tolerance(&self, replicator: &Replicator<'_>) -> Result<Results> {
+    fn outages_and_tolerance(
+        &self,
+        replicator: &Replicator<'_>,
+        lengths: RangeInclusive<u32>,
+    ) -> Result<Results> {
         let database = replicator.start()?;
         let mut results = self.outages(replicator, &database)?;
-        for seconds in INTERRUPTIONS {
+        for seconds in lengths {
             for kind in Interruption::ALL {
                 self.settle(replicator, &database)?;
                 if let Err(harm) = database.interrupt(kind, Duration::from_secs(seconds.into()))? {
