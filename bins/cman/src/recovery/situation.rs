@@ -69,7 +69,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     })
 }
 
-/// The names of the services that use DRBD.
+/// The names of the services that have a copy of their data on each of two nodes.
 pub(super) fn replicated_services(common: &Common) -> Result<Vec<String>, Failure> {
     let text = common.connect_admin()?.configuration()?;
     let services = cman_config::parse("cluster.conf", &text)?.config.services.into_iter();

@@ -229,11 +229,12 @@ impl ReplicatedState {
     pub fn keep_memory(&mut self, now: Instant, votes: &impl Votes) {
         // Changed locks have to be reported, and a new streak (see `restore`) may have to be
         // stored.
-        let has_new_streak = self.persistence.evidence.on_streak(votes.witness_streak());
+        let streak = votes.witness_streak();
+        let has_new_streak = self.persistence.evidence.on_streak(streak);
         if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
         }
-        self.follow_streak(votes);
+        self.follow_streak(streak, votes);
         // Before its first view, the node has nothing new to store, and nobody to report to.
         let has_view = !self.fencing.state.members.is_empty();
         if self.persistence.pending == Pending::Nothing || !has_view {

@@ -87,8 +87,7 @@ impl ReplicatedState {
     /// The only trace of that is the *streak*, a number that the witness changes whenever a node
     /// gets back into the list (W-20). Members that are a majority need no such trace, because one
     /// of them has stored the seizure.
-    pub(super) fn follow_streak(&mut self, votes: &impl Votes) {
-        let streak = votes.witness_streak();
+    pub(super) fn follow_streak(&mut self, streak: Option<u64>, votes: &impl Votes) {
         if streak.is_none() || self.is_syncing() {
             return;
         }

@@ -452,7 +452,8 @@ impl Replica {
             Task::Copy => Some(format!("copying the database from {partner}")),
             _ => None,
         };
-        if let Some(news) = news.filter(|_| self.failed.is_none()) {
+        let is_first_attempt = self.failed.is_none();
+        if is_first_attempt && let Some(news) = news {
             self.locks.log(news);
         }
 

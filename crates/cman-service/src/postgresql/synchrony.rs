@@ -114,7 +114,13 @@ impl Synchrony {
         reading: Option<&Reading>,
     ) {
         let waits_for_partner = matches!(state, Some(RecordState::Pairing | RecordState::Paired));
-        let Some(reading) = reading.filter(|_| waits_for_partner) else { return self.stall = None };
+        let reading = match reading {
+            Some(reading) if waits_for_partner => reading,
+            _ => {
+                self.stall = None;
+                return;
+            }
+        };
         let flushed = reading.follower.map(|follower| follower.flushed);
         self.stall = match self.stall {
             _ if reading.role != Role::Primary || flushed >= reading.position => None,

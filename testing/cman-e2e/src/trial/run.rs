@@ -134,9 +134,12 @@ impl<'a> Run<'a> {
             |happening: &Happening| happening.time.end - happening.time.start > tolerance;
         let was_stretched = alone.is_some_and(|event| event.action.is_short_interruption())
             && happenings.iter().any(is_too_long);
-        let limits = alone
-            .filter(|_| !was_stretched)
-            .map(|event| Limits::of(event, self.takeover, servers.settings()));
+        let limits = match alone {
+            Some(event) if !was_stretched => {
+                Some(Limits::of(event, self.takeover, servers.settings()))
+            }
+            _ => None,
+        };
         self.conclude(happenings, events, limits)?;
         if was_stretched && let Some(record) = self.records.last_mut() {
             record.notes.push("it lasted longer than the tolerance, so it has no limits".into());

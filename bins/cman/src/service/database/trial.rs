@@ -54,12 +54,15 @@ impl Services<'_> {
 
         let sides = from.zip(to);
         problems.extend(sides.iter().flat_map(|(from, to)| mismatches(from, to)));
-        let Some((from, to)) = sides.filter(|_| problems.is_empty()) else {
-            let problems = problems.join("\n  ");
-            return Err(Failure::new(
-                format!("PostgreSQL {instance} cannot be made a pair:\n  {problems}"),
-                format!("{UNCHANGED} Correct that, and repeat the command."),
-            ));
+        let (from, to) = match sides {
+            Some(sides) if problems.is_empty() => sides,
+            _ => {
+                let problems = problems.join("\n  ");
+                return Err(Failure::new(
+                    format!("PostgreSQL {instance} cannot be made a pair:\n  {problems}"),
+                    format!("{UNCHANGED} Correct that, and repeat the command."),
+                ));
+            }
         };
 
         remarks.extend(different_access_rules(&from, &to));
