@@ -1,11 +1,10 @@
 //! Carries out the tasks for one instance of PostgreSQL, and reads its state after each.
 //!
 //! The driver also keeps cman's files for the instance up to date, which it calls an *examination*.
-//! And after a promotion or the beginning of a pairing, it runs the checkpoints in the background,
-//! because they may take minutes.
 
 use super::{
     Result,
+    checkpoints::{Checkpoints, STANDBY_NAMES},
     instance::{Instance, Places, TOOL_TIMEOUT},
     reading::ServerState,
     record::{self, Stored},
@@ -16,32 +15,12 @@ use super::{
 };
 use cman_io::{clock, waker::Waker};
 use cman_service::postgresql::{
-    PostgresqlInput, Reading, Record, RecordState, Replication, Role, Task,
-    settings::{self, ROLE},
+    PostgresqlInput, Reading, Record, RecordState, Replication, Role, Task, settings,
 };
 use cman_types::Instant;
-use std::{
-    thread::{self, JoinHandle},
-    time::Duration,
-};
+use std::{thread, time::Duration};
 
 const EXAMINATION_INTERVAL: Duration = Duration::from_secs(30);
-const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
-const STANDBY_NAMES: &str = "synchronous_standby_names";
-
-#[derive(Debug, Default)]
-enum Checkpoints {
-    /// This keeper has not promoted the server.
-    #[default]
-    NotNeeded,
-    Due,
-    /// The thread runs [`settle`].
-    Running(JoinHandle<Result<Option<String>>>),
-    /// They are repeated if somebody changes the replication role.
-    Done {
-        role_digest: String,
-    },
-}
 
 #[derive(Debug)]
 pub(super) struct Driver {
@@ -59,7 +38,6 @@ pub(super) struct Driver {
     /// Whether the last reading has found a mistake in the server's files.
     has_file_error: bool,
     checkpoints: Checkpoints,
-    checkpoint_problem: Option<String>,
 }
 
 impl Driver {
@@ -74,8 +52,7 @@ impl Driver {
             is_record_synced: false,
             session: None,
             has_file_error: false,
-            checkpoints: Checkpoints::NotNeeded,
-            checkpoint_problem: None,
+            checkpoints: Checkpoints::default(),
         }
     }
 
@@ -170,7 +147,7 @@ impl Driver {
                 server::ensure_unblocked(instance).and_then(|()| server::start(instance))
             }
             Task::Stop { is_orderly } => {
-                self.checkpoints = Checkpoints::NotNeeded;
+                self.checkpoints.cancel();
                 // The drop-in of the unit creates this file too, so a failure is no reason to keep
                 // the server running.
                 let _is_created_later = server::require_standby(instance, &places.data);
@@ -179,11 +156,11 @@ impl Driver {
             Task::GoAlone => set_state(RecordState::Alone),
             Task::EndQueries => self.with_session(instance, &find_server()?, server::end_queries),
             Task::Promote => {
-                self.checkpoints = Checkpoints::Due;
+                self.checkpoints.require();
                 self.with_session(instance, &find_server()?, server::promote).map(drop)
             }
             Task::BeginPairing => {
-                self.checkpoints = Checkpoints::Due;
+                self.checkpoints.require();
                 set_state(RecordState::Pairing)
             }
             Task::FinishPairing => record::set_state(instance, RecordState::Paired),
@@ -263,7 +240,7 @@ impl Driver {
             }
         };
         reading.record = record;
-        reading.warnings.extend(self.warnings.iter().chain(&self.checkpoint_problem).cloned());
+        reading.warnings.extend(self.warnings.iter().chain(&self.checkpoints.problem).cloned());
         Ok(reading)
     }
 
@@ -276,8 +253,7 @@ impl Driver {
         replication: &Replication,
     ) -> Result<Reading> {
         // This has to be known before the position is read (PG-04).
-        self.collect_checkpoints();
-        let has_checkpointed = matches!(self.checkpoints, Checkpoints::Done { .. });
+        let has_checkpointed = self.checkpoints.collect();
 
         let own = setup::own_settings(instance, places, replication);
         let read = |session: &mut Session| ServerState::read(session, replication.generation, &own);
@@ -295,40 +271,20 @@ impl Driver {
         {
             server.reload();
         }
-        if let Checkpoints::Done { role_digest } = &self.checkpoints
-            && found.role_digest.as_ref() != Some(role_digest)
-        {
-            self.checkpoints = Checkpoints::Due;
-        }
-        if !found.is_standby && matches!(self.checkpoints, Checkpoints::Due) {
+        if !found.is_standby && self.checkpoints.are_due(found.role_digest.as_deref()) {
             let names = settings::expected(&own, state).remove(STANDBY_NAMES).unwrap_or_default();
             let session = Session::open(instance, server)?;
-            let password = replication.password.clone();
-            let thread = thread::Builder::new().spawn(move || settle(session, &names, &password));
-            self.checkpoints = thread.map_or(Checkpoints::Due, Checkpoints::Running);
+            self.checkpoints.begin(session, names, replication.password.clone());
         }
 
         let needs_restart = found.is_paused && self.has_lower_limit(instance, places, server)?;
         Ok(Reading {
             has_checkpointed,
             needs_restart,
+            ends_in_partial_record: found.ends_in_partial_record(&places.data),
             problem: found.problem(&own, state),
             ..found.reading()
         })
-    }
-
-    fn collect_checkpoints(&mut self) {
-        self.checkpoints = match std::mem::take(&mut self.checkpoints) {
-            Checkpoints::Running(thread) if thread.is_finished() => {
-                let result = thread.join().unwrap_or(Ok(None));
-                self.checkpoint_problem = result.as_ref().err().cloned();
-                match result {
-                    Ok(Some(role_digest)) => Checkpoints::Done { role_digest },
-                    Ok(None) | Err(_) => Checkpoints::Due,
-                }
-            }
-            unchanged => unchanged,
-        };
     }
 
     /// Whether the server runs with a lower limit than the WAL needs.
@@ -365,31 +321,4 @@ fn adopt(instance: &Instance, places: &Places, replication: &Replication) -> Res
         removal.or_else(|_| record::remove(instance))?;
     }
     result
-}
-
-/// Prepares a primary for its standby, and returns the digest of the replication role. Returns
-/// `None` unless the server has `names` as its synchronous standbys, which a session that has just
-/// begun shows only after the server has told all its processes.
-fn settle(mut session: Session, names: &str, password: &str) -> Result<Option<String>> {
-    if session.query(&format!("SHOW {STANDBY_NAMES};"), TOOL_TIMEOUT)? != names {
-        return Ok(None);
-    }
-
-    // The checkpointer tells the other processes that commits have to wait. The first checkpoint
-    // may have begun before it had read the settings, but the second has not.
-    let sql = format!(
-        "SET synchronous_commit = local;
-         SET password_encryption = 'scram-sha-256';
-         SELECT 'CREATE ROLE {ROLE}' WHERE to_regrole('{ROLE}') IS NULL \\gexec
-         ALTER ROLE {ROLE} LOGIN REPLICATION CONNECTION LIMIT -1 VALID UNTIL 'infinity'
-             PASSWORD '{password}';
-         SELECT md5(pg_authid::text) FROM pg_authid WHERE rolname = '{ROLE}';
-         GRANT CONNECT ON DATABASE postgres TO {ROLE};
-         GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean)
-             TO {ROLE};
-         CHECKPOINT;
-         CHECKPOINT;"
-    );
-    session.query(&sql, CHECKPOINT_TIMEOUT).map(Some)
 }

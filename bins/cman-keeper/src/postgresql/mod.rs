@@ -9,12 +9,15 @@
 //! | `server` | starts, stops and promotes the server |
 //! | `session` | a connection to the server |
 //! | `reading` | reads the state of the server |
+//! | `wal` | reads the header of a record in the write-ahead log |
+//! | `checkpoints` | prepares a primary for its standby |
 //! | `record` | what cman has stored about the copy |
 //! | `setup` | installs and removes cman's settings |
 //! | `renewal` | rewinds a copy, or makes a new one |
 //! | `trial` | examines an instance before it becomes one of a pair |
 //! | `parting` | what becomes of the two copies when their service is removed |
 
+mod checkpoints;
 mod driver;
 mod instance;
 mod owner;
@@ -26,6 +29,7 @@ mod server;
 mod session;
 mod setup;
 mod trial;
+mod wal;
 
 pub(crate) use parting::{make_ordinary, retire};
 pub(crate) use trial::try_out;

@@ -1,12 +1,12 @@
 //! Reads the state of a running server, and judges its settings (PG-01, PG-03).
 
-use super::{Result, session::Session};
+use super::{Result, session::Session, wal};
 use cman_service::postgresql::{
     Follower, Reading, RecordState, Role,
     settings::{self, REQUIRED, ROLE, Values},
 };
 use serde::Deserialize;
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 const QUERY: &str = include_str!("reading.sql");
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,6 +18,7 @@ pub(super) struct ServerState {
     position: Option<u64>,
     replayed: Option<u64>,
     awaits_wal: bool,
+    wal_layout: wal::Layout,
     pub(super) is_paused: bool,
     is_streaming: bool,
     /// How far the partner has flushed, and how far it has replayed.
@@ -77,6 +78,14 @@ impl ServerState {
             .find_map(|values| settings::overridden_setting(values, &expected))
             .or_else(|| settings::unsafe_setting(&self.in_files))
             .or_else(|| settings::unsafe_setting(&self.in_force))
+    }
+
+    /// See [`Reading::ends_in_partial_record`]. `data` is the data directory.
+    pub(super) fn ends_in_partial_record(&self, data: &Path) -> bool {
+        let (Some(end), Some(replayed)) = (self.position, self.replayed) else { return false };
+        self.is_standby
+            && replayed < end
+            && self.wal_layout.is_partial_record(&data.join("pg_wal"), replayed, end)
     }
 
     fn reload_problem(&self) -> Option<String> {

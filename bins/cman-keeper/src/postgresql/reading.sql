@@ -12,6 +12,9 @@ SELECT json_build_object(
     'awaits_wal', EXISTS (
         SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
             AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
+    'wal_layout', json_build_object(
+        'page_bytes', current_setting('wal_block_size')::int,
+        'segment_bytes', pg_size_bytes(current_setting('wal_segment_size'))),
     'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
     'is_streaming', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
     'follower', (

@@ -104,6 +104,9 @@ pub struct Reading {
     pub position: Option<u64>,
     /// A number that grows while the server replays WAL; `None` before it has begun to.
     pub replayed: Option<u64>,
+    /// Whether the WAL between `replayed` and `position` is only the beginning of one record, which
+    /// cannot be replayed, and is no part of an acknowledged commit.
+    pub ends_in_partial_record: bool,
     /// Whether the replay has stopped, because it has found no further WAL.
     pub awaits_wal: bool,
     /// Whether this server streams from the partner.

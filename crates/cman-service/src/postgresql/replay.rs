@@ -8,18 +8,15 @@ use super::{Reading, Role};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// The replay cannot reach the end of the WAL if that is in the middle of a record. Only unusual
-/// records are longer than this.
-const PARTIAL_RECORD_BYTES_MAX: u64 = 1 << 20;
 /// A replay that has waited for this long in front of WAL that it should have will not go on.
 const GAP_TIME: Duration = Duration::from_secs(5);
 
 pub(super) const GAP: &str = "a part of its WAL is missing or damaged";
 
-/// Whether a standby has yet to replay more than a partial record.
+/// Whether a standby has yet to replay a record that it has received whole.
 pub(super) fn is_behind(reading: &Reading) -> bool {
     let (Some(end), Some(replayed)) = (reading.position, reading.replayed) else { return false };
-    reading.role == Role::Standby && end.saturating_sub(replayed) > PARTIAL_RECORD_BYTES_MAX
+    reading.role == Role::Standby && replayed < end && !reading.ends_in_partial_record
 }
 
 #[derive(Debug, Default)]

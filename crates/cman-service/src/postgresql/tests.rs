@@ -308,7 +308,7 @@ fn a_standby_is_not_catching_up_while_the_keeper_of_its_partner_is_gone() {
 fn a_standby_with_a_gap_in_its_wal_is_not_promoted() {
     let mut fixture = Fixture::confirmed();
     fixture.server.position = Some(32 << 20);
-    fixture.server.replayed = Some(16 << 20);
+    fixture.server.replayed = Some((32 << 20) - 40);
     fixture.run(1);
 
     // A slow replay only delays the promotion.
@@ -325,4 +325,19 @@ fn a_standby_with_a_gap_in_its_wal_is_not_promoted() {
     fixture.service.is_active = false;
     fixture.run(1);
     assert_eq!(fixture.tasks[0], Task::Stop { is_orderly: true });
+}
+
+/// PG-05
+#[test]
+fn a_standby_whose_wal_ends_within_a_long_record_is_promoted() {
+    let mut fixture = Fixture::confirmed();
+    fixture.server.position = Some(32 << 20);
+    fixture.server.replayed = Some(16 << 20);
+    fixture.server.ends_in_partial_record = true;
+    fixture.server.awaits_wal = true;
+    fixture.run(10);
+
+    fixture.start_service();
+    fixture.run(1);
+    assert_eq!(fixture.requests, [CopyLock::Partner]);
 }

@@ -184,15 +184,14 @@ fn a_backup_in_place_of_the_only_current_copy_is_not_promoted() -> Result<()> {
 #[ignore = "takes minutes"]
 fn a_standby_that_has_lost_unreplayed_wal_is_not_promoted() -> Result<()> {
     with_pair(TieBreaker::Witness, |database| {
-        let machines = &database.machines;
         signal(database, 2, "STOP", "startup")?;
         let switch = "SELECT pg_switch_wal(); SELECT pg_sleep(1);";
-        let segment =
-            format!("{switch} SELECT pg_walfile_name(pg_current_wal_lsn()); {switch} {switch}");
+        let segment = format!("{switch} SELECT pg_walfile_name(pg_current_wal_lsn());");
         let printed = database.query_on(1, &segment)?;
         let segment = printed.lines().find(|line| line.len() == 24).unwrap_or("none");
-        let erase = format!("dd if=/dev/zero of={DATA}/pg_wal/{segment} count=16 conv=notrunc");
-        machines.run(2, &erase)?;
+        // Only a few commits follow the damage.
+        let erase = format!("dd if=/dev/zero of={DATA}/pg_wal/{segment} count=1 conv=notrunc");
+        database.machines.run(2, &erase)?;
 
         database.cut_power(1)?;
         signal(database, 2, "CONT", "startup")?;
@@ -200,6 +199,24 @@ fn a_standby_that_has_lost_unreplayed_wal_is_not_promoted() -> Result<()> {
         wait_for_status(database, 2, "--accept-data-loss n2")?;
         ensure!(database.holder().is_err(), "it was promoted at the gap");
 
+        database.restore_power(1)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_standby_that_has_received_only_a_part_of_a_record_is_promoted() -> Result<()> {
+    with_pair(TieBreaker::ThirdNode, |database| {
+        let machines = &database.machines;
+        // The record takes far longer to arrive than the primary has left.
+        machines.run(1, "tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 20ms")?;
+        let write = "SELECT pg_logical_emit_message(true, 'long', repeat('x', 200000000))";
+        machines.run(1, &format!("systemd-run {LOCAL_PSQL} -c \"{write}\""))?;
+        let backlog = "SELECT pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() > 4000000";
+        machines.repeat(2, &format!("{LOCAL_PSQL} -c '{backlog}' | grep -x t"), WAIT_MAX)?;
+
+        database.cut_power(1)?;
+        database.wait_for_row()?;
         database.restore_power(1)
     })
 }
