@@ -37,10 +37,7 @@ impl Services<'_> {
             return self.conclude(answer, &[name], Goal::Runs);
         }
 
-        let (mut after, _) = self.hand_over(&mut daemon, &config, service, target)?;
-        if service.postgresql().is_some() {
-            after = self.await_catching_up(&mut daemon, service)?;
-        }
+        let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
 
         // `failback` returns a service to its preferred nodes, which are listed first in `nodes`.
@@ -98,7 +95,8 @@ impl Services<'_> {
             let sentence = format!("The move has failed. {}.", row.sentence());
             return Err(Failure::new(sentence, row.obstacles.join("\n")));
         }
-        Ok((after, began.elapsed()))
+        let time = began.elapsed();
+        Ok((self.await_catching_up(daemon, service)?, time))
     }
 
     /// The first of these nodes that could start the service at this moment. The nodes are asked

@@ -104,7 +104,7 @@ impl Services<'_> {
             // A new context has a new deadline.
             let mover = Self::new(self.common, self.cluster.clone(), timeout);
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
-            let (_, time) = moved.map_err(|failure| {
+            let (after, time) = moved.map_err(|failure| {
                 failure.then(&format!("The test stopped at the move to {to}."))
             })?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
@@ -113,7 +113,7 @@ impl Services<'_> {
             proof.add_connections(&to, &from, &self.connect_from(previous, service)?);
             self.tell(proof.lines(&to));
             moves.push(Move { from, to, duration_ms: time.as_millis(), proof });
-            snapshot = mover.await_catching_up(&mut daemon, service)?;
+            snapshot = after;
             previous = node;
         }
 
