@@ -20,7 +20,8 @@ pub(super) struct ServerState {
     awaits_wal: bool,
     wal_layout: wal::Layout,
     pub(super) is_paused: bool,
-    is_streaming: bool,
+    /// The end of the WAL that the partner is sending to this server.
+    stream_end: Option<u64>,
     /// How far the partner has flushed, and how far it has replayed.
     follower: Option<(u64, u64)>,
     /// Another role that has connected under the name of the standby.
@@ -88,6 +89,12 @@ impl ServerState {
             && self.wal_layout.is_partial_record(&data.join("pg_wal"), replayed, end)
     }
 
+    /// A copy that has diverged keeps fetching the WAL up to the point at which it did, which lies
+    /// behind its own replay. That gets it no further, so it does not count (PG-07).
+    fn is_streaming(&self) -> bool {
+        self.stream_end.is_some() && self.stream_end >= self.replayed
+    }
+
     fn reload_problem(&self) -> Option<String> {
         Some(format!("PostgreSQL cannot read its settings: {}", self.file_error.as_ref()?))
     }
@@ -135,7 +142,7 @@ impl ServerState {
             position: self.position,
             replayed: self.replayed,
             awaits_wal: self.awaits_wal,
-            is_streaming: self.is_streaming,
+            is_streaming: self.is_streaming(),
             follower: self.follower.map(|(flushed, replayed)| Follower { flushed, replayed }),
             warnings: self.warnings(),
             ..Reading::default()

@@ -1,6 +1,7 @@
 -- The state of a server, as one line of JSON. See reading.rs.
 -- A standby's flushed position counts only as far as this server has sent it. Beyond that, it may be
 -- WAL of a timeline that this server has left.
+-- `replayed` is read before `stream_end`, so that it cannot overtake that while WAL is arriving.
 SELECT json_build_object(
     'is_standby', pg_is_in_recovery(),
     'position', (CASE
@@ -16,7 +17,9 @@ SELECT json_build_object(
         'page_bytes', current_setting('wal_block_size')::int,
         'segment_bytes', pg_size_bytes(current_setting('wal_segment_size'))),
     'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
-    'is_streaming', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+    'stream_end', (
+        SELECT greatest(latest_end_lsn, flushed_lsn) - '0/0'
+        FROM pg_stat_wal_receiver WHERE status = 'streaming'),
     'follower', (
         SELECT ARRAY[least(flush_lsn, sent_lsn) - '0/0', least(replay_lsn, sent_lsn) - '0/0']
         FROM pg_stat_replication

@@ -109,7 +109,7 @@ pub struct Reading {
     pub ends_in_partial_record: bool,
     /// Whether the replay has stopped, because it has found no further WAL.
     pub awaits_wal: bool,
-    /// Whether this server streams from the partner.
+    /// Whether this server streams from the partner, and is able to follow it.
     pub is_streaming: bool,
     pub follower: Option<Follower>,
     /// Whether the checkpoints that follow [`Task::Promote`] and [`Task::BeginPairing`] had ended

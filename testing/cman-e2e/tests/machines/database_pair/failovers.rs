@@ -1,6 +1,6 @@
 //! Machines and servers fail, and no acknowledged row is lost.
 
-use super::{DATA, signal, wait_for_log, wait_for_status, with_pair};
+use super::{DATA, signal, slow_down_network, wait_for_log, wait_for_status, with_pair};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
     database::{Database, WAIT_MAX},
@@ -209,7 +209,7 @@ fn a_standby_that_has_received_only_a_part_of_a_record_is_promoted() -> Result<(
     with_pair(TieBreaker::ThirdNode, |database| {
         let machines = &database.machines;
         // The record takes far longer to arrive than the primary has left.
-        machines.run(1, "tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 20ms")?;
+        slow_down_network(database, 1)?;
         let write = "SELECT pg_logical_emit_message(true, 'long', repeat('x', 200000000))";
         machines.run(1, &format!("systemd-run {LOCAL_PSQL} -c \"{write}\""))?;
         let backlog = "SELECT pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() > 4000000";

@@ -56,3 +56,9 @@ fn signal(database: &Database, machine: usize, name: &str, title: &str) -> Resul
     let script = format!("pkill -{name} --uid postgres --full '^postgres: .*{title}'");
     database.machines.run(machine, &script).map(drop)
 }
+
+/// Limits what a machine can send to 20 Mbit/s.
+fn slow_down_network(database: &Database, machine: usize) -> Result<()> {
+    let script = "tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 20ms";
+    database.machines.run(machine, script).map(drop)
+}

@@ -1,6 +1,6 @@
 //! A standby that cannot follow is rewound or copied anew, even if that is interrupted.
 
-use super::{DATA, wait_for_log, wait_for_status, with_cluster, with_pair};
+use super::{DATA, slow_down_network, wait_for_log, wait_for_status, with_cluster, with_pair};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
     database::{Database, WAIT_MAX},
@@ -69,6 +69,20 @@ fn a_diverged_copy_is_rewound_and_an_outdated_one_is_copied() -> Result<()> {
         wait_for_log(database, 1, "copying the database from n2")?;
         database.wait_until_paired()?;
         machines.repeat(1, &format!("! ls -d {DATA}/old {DATA}.* | grep ."), WAIT_MAX)
+    })
+}
+
+/// Such a copy spends most of its time fetching the segment in which it has diverged.
+#[test]
+#[ignore = "takes minutes"]
+fn a_diverged_copy_is_rewound_over_a_slow_network() -> Result<()> {
+    with_pair(TieBreaker::ThirdNode, |database| {
+        let fill = "SELECT pg_logical_emit_message(true, 'long', repeat('x', 8000000))";
+        database.query_on(1, &format!("SELECT pg_switch_wal(); {fill}"))?;
+        diverge(database)?;
+        slow_down_network(database, 2)?;
+        database.restore_power(1)?;
+        wait_for_log(database, 1, "being rewound")
     })
 }
 
