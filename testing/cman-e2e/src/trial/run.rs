@@ -288,7 +288,7 @@ impl<'a> Run<'a> {
             self.check_limits(limits);
         }
         if let ([event], Some(_), Some(self_reports)) = (events, limits, &mut self.self_reports)
-            && let Err(error) = self_reports.check_history(servers, event.action, since, &downtimes)
+            && let Err(error) = self_reports.check_history(servers, event, since, &downtimes)
         {
             self.add_violation(format!("{error:#}"));
         }

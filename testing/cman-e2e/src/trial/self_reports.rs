@@ -6,7 +6,9 @@
 
 use super::{
     action::{Action, Program},
+    plan::{Event, Role},
     servers::{Servers, WAIT_MAX},
+    storage::Storage,
     testbed::DEFAULT_TOLERANCE,
 };
 use anyhow::{Context, Result, ensure};
@@ -27,6 +29,9 @@ const CLOCK_ERROR_MAX: Duration = Duration::from_secs(1);
 /// A database that hangs counts as down after three checks have timed out.
 const THREE_HANGING_CHECKS: Duration =
     Duration::from_secs(3 * (CHECK_INTERVAL_SECONDS + CHECK_TIMEOUT_SECONDS));
+/// An idle node notes this often that the service is running. So an outage of all nodes can be dated
+/// back by this much (OU-05).
+const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// An alert that is sent within this time after the end of an outage may not know of it yet.
 const IN_TRANSIT: Duration = Duration::from_secs(5);
 /// The longest pause after which cman summarises repeated failures in an alert.
@@ -78,7 +83,7 @@ impl SelfReports {
     pub(super) fn check_history(
         &mut self,
         servers: Servers<'_>,
-        action: Action,
+        event: &Event,
         since: Instant,
         outages: &[Range<Instant>],
     ) -> Result<()> {
@@ -86,10 +91,17 @@ impl SelfReports {
         let wall_clock = Timestamp::now();
         let wall_time = |moment: Instant| wall_clock - now.saturating_duration_since(moment);
 
+        let action = event.action;
+        let antedating = if action == Action::Blackout { NOTE_INTERVAL } else { Duration::ZERO };
+        let episode_start = wall_time(since);
+        let is_of_episode = |period: &Period| {
+            period.time.start >= episode_start - antedating && period.time.end > episode_start
+        };
+
         // The nodes need a moment to agree on the last record.
         let periods = servers.retry(WAIT_MAX / 5, || {
             let mut versions =
-                servers.on_all(|machine| history(servers, machine, wall_time(since)))?;
+                servers.on_all(|machine| history(servers, machine, is_of_episode))?;
             versions.dedup();
             ensure!(versions.len() == 1, "the nodes show different histories: {versions:?}");
             Ok(versions.concat())
@@ -101,8 +113,8 @@ impl SelfReports {
             let real = length(&gap);
             let recorded = recorded_length(&gap, action, &periods);
             let is_right = match recorded {
-                Duration::ZERO => real <= unrecorded_max(action),
-                _ => recorded.abs_diff(real) <= ERROR_MAX,
+                Duration::ZERO => real <= unrecorded_max(event, servers.settings().storage),
+                _ => real <= recorded + ERROR_MAX && recorded <= real + antedating + ERROR_MAX,
             };
             ensure!(
                 is_right,
@@ -158,11 +170,15 @@ fn join_within_periods(
 }
 
 /// The longest gap of the client that may be missing from the history.
-fn unrecorded_max(action: Action) -> Duration {
-    match action {
+fn unrecorded_max(event: &Event, storage: Storage) -> Duration {
+    match event.action {
         // Writes fail, but the health check passes because it only reads.
         Action::Backup | Action::DataFull => Duration::MAX,
         Action::Freeze(Program::Database) => THREE_HANGING_CHECKS,
+        // The primary keeps running while its commits wait for the standby.
+        _ if storage == Storage::Copies && event.role(storage) == Role::Standby => {
+            THREE_HANGING_CHECKS
+        }
         // A shorter interruption is tolerated, so cman need not notice it.
         _ => DEFAULT_TOLERANCE + ERROR_MAX,
     }
@@ -190,16 +206,20 @@ fn length(time: &Range<Timestamp>) -> Duration {
     time.end.duration_since(time.start).unsigned_abs()
 }
 
-/// The periods without service that a machine shows, from this time on.
-fn history(servers: Servers<'_>, machine: usize, from: Timestamp) -> Result<Vec<Period>> {
+/// The periods without service that a machine shows, as far as they are wanted.
+fn history(
+    servers: Servers<'_>,
+    machine: usize,
+    is_wanted: impl Fn(&Period) -> bool,
+) -> Result<Vec<Period>> {
     let reply: Value = serde_json::from_str(&servers.run(machine, "cman why db --json")?)?;
     let all = reply["history"].as_array().context("`cman why` has no history")?;
     let periods = all.iter().filter(|period| period["state"] != "running").filter_map(|period| {
-        let since = time(&period["since"]).filter(|since| *since >= from)?;
+        let since = time(&period["since"])?;
         let length = Duration::from_millis(period["length_ms"].as_u64()?);
         Some(Period { is_failure: period["state"] == "down", time: since..since + length })
     });
-    Ok(periods.collect())
+    Ok(periods.filter(is_wanted).collect())
 }
 
 fn time(value: &Value) -> Option<Timestamp> {
