@@ -22,7 +22,7 @@ use std::{ops::RangeInclusive, path::Path, time::Duration};
 const DEFAULT_TOLERANCE: u32 = 5;
 
 /// The lengths of the interruptions that are tried, in seconds.
-const INTERRUPTIONS: RangeInclusive<u32> = 7..=12;
+const INTERRUPTIONS: RangeInclusive<u32> = 5..=12;
 
 /// How often Patroni renews its lease. The power cuts are spread evenly over that time.
 const PATRONIS_LOOP: Duration = Duration::from_secs(10);
@@ -107,7 +107,11 @@ impl Bench<'_> {
         for seconds in lengths {
             for kind in Interruption::ALL {
                 self.settle(replicator, &database)?;
-                if let Err(harm) = database.interrupt(kind, Duration::from_secs(seconds.into()))? {
+                let mut session = database.open_session()?;
+                let outcome = database.interrupt(kind, Duration::from_secs(seconds.into()))?;
+                // Patroni may react as late as in its next loop.
+                self.interrupt.wait(PATRONIS_LOOP);
+                if let Err(harm) = outcome.and_then(|()| session.check()) {
                     println!("{replicator}: {kind:?} for {seconds} s: {harm:#}");
                     return Ok(results);
                 }
