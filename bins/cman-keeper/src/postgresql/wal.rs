@@ -1,6 +1,6 @@
-//! Reads the header of a record in the write-ahead log (WAL), to tell a record that has arrived only
-//! in part from a damaged one (PG-05). PostgreSQL stops its replay at both, and does not say which
-//! it has found.
+//! Reads the header of a record in the write-ahead log (WAL), to tell a record that has arrived
+//! only in part from a damaged one (PG-05). PostgreSQL stops its replay at both, and does not say
+//! which it has found.
 //!
 //! The WAL is divided into files, the *segments*, and each of those into pages. Records run across
 //! both, and are interrupted by a header at the beginning of each page.

@@ -29,8 +29,8 @@ const CLOCK_ERROR_MAX: Duration = Duration::from_secs(1);
 /// A database that hangs counts as down after three checks have timed out.
 const THREE_HANGING_CHECKS: Duration =
     Duration::from_secs(3 * (CHECK_INTERVAL_SECONDS + CHECK_TIMEOUT_SECONDS));
-/// An idle node notes this often that the service is running. So an outage of all nodes can be dated
-/// back by this much (OU-05).
+/// An idle node notes this often that the service is running. So an outage of all nodes can be
+/// dated back by this much (OU-05).
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// An alert that is sent within this time after the end of an outage may not know of it yet.
 const IN_TRANSIT: Duration = Duration::from_secs(5);
