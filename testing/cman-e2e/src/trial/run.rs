@@ -33,7 +33,8 @@ use std::{
 /// A cluster that overreacts to a harmless fault has begun to do so within this time after its end.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// A fault that a client must notice has had its effect if the client has waited this long.
+/// A fault that a client must notice has had its effect if the client has waited this long. A
+/// failover to a copy can be quicker, and shows the effect too.
 const NOTICEABLE: Duration = Duration::from_secs(1);
 
 /// What has happened in one episode.
@@ -158,7 +159,7 @@ impl<'a> Run<'a> {
             && event.action.must_interrupt()
         {
             ensure!(
-                client.longest_gap_since(since) >= NOTICEABLE,
+                client.longest_gap_since(since) >= NOTICEABLE || self.holder()? != holder,
                 "the client has not noticed the fault \"{}\"; check its command",
                 event.action
             );
