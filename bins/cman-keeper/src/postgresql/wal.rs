@@ -14,7 +14,7 @@ use std::{
 };
 
 const RECORD_HEADER_BYTES: u64 = 24;
-/// PostgreSQL writes no longer record.
+/// No record of PostgreSQL is longer than this.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
 /// The header of a page is padded to the alignment of the machine. The first one of a segment has
@@ -74,6 +74,7 @@ impl Layout {
             Ok(word)
         };
 
+        // The header has the length in its bytes 0 to 3, and that position in its bytes 8 to 15.
         let length = u32::from_ne_bytes(read_word(0)?);
         let mut previous = [0; 8];
         previous.copy_from_slice([read_word(8)?, read_word(12)?].as_flattened());
@@ -83,7 +84,8 @@ impl Layout {
     /// The name of a segment has three numbers of eight digits: the timeline, and two for the
     /// position. The latest timeline is the one that is being replayed.
     fn find_segment(self, directory: &Path, position: u64) -> io::Result<PathBuf> {
-        let (high, low) = (position >> 32, position % (1 << 32));
+        let high = position >> 32;
+        let low = position % (1 << 32);
         let suffix = format!("{high:08X}{:08X}", low / self.segment_bytes);
 
         let names = fs::read_dir(directory)?.flatten().map(|entry| entry.file_name());
@@ -143,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_damaged_or_missing_header_is_no_partial_record() {
-        let (start, end) = (BASE + 800, BASE + PAGE);
+        let start = BASE + 800;
+        let end = BASE + PAGE;
         for (length, previous) in [(0, 0), (50_000, 0), (50_000, u64::MAX), (u32::MAX, start - 64)]
         {
             let wal = wal_with_header(start, length, previous);
