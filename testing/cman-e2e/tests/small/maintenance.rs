@@ -366,7 +366,8 @@ fn fence_and_confirm_off_say_that_they_wait_for_a_dead_member() -> Result<()> {
     let fixture = &web.fixture;
     let agent = fake_agent::install(fixture.cluster.lab().directory())?;
     fixture.run(1, &format!("fence add n3 {agent}"))?;
-    web.begin(1)?;
+    // Both commands have to start before this time is over, even on a busy host.
+    fixture.run(1, "maintenance begin --outage 30")?;
     fixture.cluster.node(3)?.pause()?;
     for node in [1, 2] {
         web.wait_for_status(node, &["n3 is not responding."])?;
