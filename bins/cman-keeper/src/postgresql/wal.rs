@@ -7,11 +7,7 @@
 
 use cman_io::regular_file;
 use serde::Deserialize;
-use std::{
-    fs, io,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-};
+use std::{ffi::OsString, fs, io, os::unix::fs::FileExt, path::Path};
 
 const RECORD_HEADER_BYTES: u64 = 24;
 /// No record of PostgreSQL is longer than this.
@@ -65,10 +61,14 @@ impl Layout {
 
     /// The length of the record that begins at `start`, and the position of the one before it.
     fn read_header(self, directory: &Path, start: u64) -> io::Result<(u64, u64)> {
+        let names: Vec<_> =
+            fs::read_dir(directory)?.flatten().map(|entry| entry.file_name()).collect();
+
         // A page can end after any four bytes.
         let read_word = |index| -> io::Result<[u8; 4]> {
             let position = self.position_of_byte(start, index);
-            let segment = regular_file::open(&self.find_segment(directory, position)?)?;
+            let segment =
+                regular_file::open(&directory.join(self.find_segment(&names, position)?))?;
             let mut word = [0; 4];
             segment.read_exact_at(&mut word, position % self.segment_bytes)?;
             Ok(word)
@@ -83,16 +83,16 @@ impl Layout {
 
     /// The name of a segment has three numbers of eight digits: the timeline, and two for the
     /// position. The latest timeline is the one that is being replayed.
-    fn find_segment(self, directory: &Path, position: u64) -> io::Result<PathBuf> {
+    fn find_segment(self, names: &[OsString], position: u64) -> io::Result<&OsString> {
         let high = position >> 32;
         let low = position % (1 << 32);
         let suffix = format!("{high:08X}{:08X}", low / self.segment_bytes);
 
-        let names = fs::read_dir(directory)?.flatten().map(|entry| entry.file_name());
         let latest = names
+            .iter()
             .filter(|name| name.to_str().and_then(|name| name.get(8..)) == Some(&suffix))
             .max();
-        Ok(directory.join(latest.ok_or(io::ErrorKind::NotFound)?))
+        latest.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
