@@ -57,6 +57,9 @@ impl Services<'_> {
 
     /// Moves a service to `target`, or else to the first standby that is ready. Returns the new
     /// state, and the time from the start of the move until the service was running again.
+    ///
+    /// For a replicated database, this also waits until the former primary follows the new one, so
+    /// that the state does not show a missing standby. That wait is not part of the time.
     pub(super) fn hand_over(
         &self,
         daemon: &mut Connection,
