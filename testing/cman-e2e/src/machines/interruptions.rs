@@ -13,8 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A cluster manager that reacts to an interruption has begun to do so this long after its end.
-const AFTERMATH: Duration = Duration::from_secs(3);
+/// If cman or Pacemaker reacts to an interruption, it has begun to do so this long after its end.
+pub const AFTERMATH: Duration = Duration::from_secs(3);
 
 /// What is interrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,9 +44,14 @@ impl Machines {
 }
 
 impl Database {
-    /// Causes an interruption. The inner error says what harm it has done. The outer error means
-    /// that the test could not be carried out.
-    pub fn interrupt(&self, kind: Interruption, length: Duration) -> Result<Result<()>> {
+    /// Causes an interruption. The inner error says what harm it has done by the end of the
+    /// `aftermath`. The outer error means that the test could not be carried out.
+    pub fn interrupt(
+        &self,
+        kind: Interruption,
+        length: Duration,
+        aftermath: Duration,
+    ) -> Result<Result<()>> {
         let lab = &self.machines.lab;
         let holder = self.holder()?;
         let mut session = self.open_session()?;
@@ -67,7 +72,7 @@ impl Database {
         set_working(false)?;
         sleep(end.saturating_duration_since(Instant::now()));
         set_working(true)?;
-        sleep(AFTERMATH);
+        sleep(aftermath);
 
         Ok(session.check().context("the session is lost").and_then(|()| {
             ensure!(attempts() == attempts_before, "a fence agent was run");

@@ -8,7 +8,10 @@
 
 use crate::{running_database, wait_until_healthy};
 use anyhow::{Context, Result, ensure};
-use cman_e2e::machines::interruptions::Interruption::{Pause, Port, Switch};
+use cman_e2e::machines::interruptions::{
+    AFTERMATH,
+    Interruption::{Pause, Port, Switch},
+};
 use std::time::Duration;
 
 const TOLERANCE: Duration = Duration::from_secs(5);
@@ -25,7 +28,7 @@ fn ride_out_interruptions(servers: usize) -> Result<()> {
     let of_network = [Switch, Port].into_iter().cycle().take(10);
     for (number, kind) in (1..).zip(of_network.chain([Pause; 3])) {
         // The inner result is an error if the interruption has done harm.
-        let session_survived = database.interrupt(kind, TOLERANCE)?;
+        let session_survived = database.interrupt(kind, TOLERANCE, AFTERMATH)?;
         session_survived
             .with_context(|| format!("{}\ninterruption {number}: {kind:?}", database.journals()))?;
     }

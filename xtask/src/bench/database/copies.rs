@@ -14,7 +14,7 @@ use cman_e2e::{
     machines::{
         database::Database,
         database_pair::{TieBreaker, partner_of},
-        interruptions::Interruption,
+        interruptions::{AFTERMATH, Interruption},
     },
 };
 use std::{ops::RangeInclusive, path::Path, time::Duration};
@@ -107,11 +107,9 @@ impl Bench<'_> {
         for seconds in lengths {
             for kind in Interruption::ALL {
                 self.settle(replicator, &database)?;
-                let mut session = database.open_session()?;
-                let outcome = database.interrupt(kind, Duration::from_secs(seconds.into()))?;
+                let length = Duration::from_secs(seconds.into());
                 // Patroni may react as late as in its next loop.
-                self.interrupt.wait(PATRONIS_LOOP);
-                if let Err(harm) = outcome.and_then(|()| session.check()) {
+                if let Err(harm) = database.interrupt(kind, length, AFTERMATH + PATRONIS_LOOP)? {
                     println!("{replicator}: {kind:?} for {seconds} s: {harm:#}");
                     return Ok(results);
                 }

@@ -24,7 +24,7 @@ use cman_e2e::{
     cost::median,
     machines::{
         database::{Database, FenceDevice, SERVERS},
-        interruptions::Interruption,
+        interruptions::{AFTERMATH, Interruption},
         watchdog::Watchdog,
     },
 };
@@ -260,7 +260,8 @@ impl<'a> Run<'a> {
         for seconds in INTERRUPTIONS {
             for kind in Interruption::ALL {
                 self.settle(database)?;
-                let outcome = database.interrupt(kind, Duration::from_secs(seconds.into()))?;
+                let length = Duration::from_secs(seconds.into());
+                let outcome = database.interrupt(kind, length, AFTERMATH)?;
                 if let Err(harm) = ensure_no_reset(watchdogs).and(outcome) {
                     println!("{}: {kind:?} for {seconds} s: {harm:#}", self.manager.name());
                     return Ok(tolerated);
