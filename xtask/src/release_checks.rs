@@ -68,9 +68,10 @@ impl Part {
             ],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: postgresql:: \
-                 haproxy:: shared_disk:: bad_week:: database_pair::",
+                 haproxy:: shared_disk:: database_pair::",
                 "CMAN_DEBIAN=12 cargo xtask machines test --long handbook:: pacemaker:: \
-                 postgresql:: maintenance:: pcs:: quorum_device:: it_works_with_a_third_node",
+                 postgresql:: maintenance:: pcs:: quorum_device:: bad_week:: \
+                 it_works_with_a_third_node",
                 "cargo xtask machines test --long",
                 "cargo xtask test --long",
             ],

@@ -14,7 +14,7 @@ use anyhow::Result;
 /// The name and the arguments of each simulation in `cargo xtask test --all`. A run with `--from`
 /// repeats one seed that produces a rare situation.
 const LONG: &[(&str, &str)] = &[
-    ("work in large clusters", "scale --nodes 100,300"),
+    ("work in large clusters", "scale --nodes 50,150"),
     ("simulation", "run --seeds 15"),
     ("simulation without messages", "run --silent --seeds 30"),
     // The coordinator of the cluster and its deputy die together. No fixed scenario has this

@@ -236,6 +236,7 @@ impl PairWithStore {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_client_sees_only_the_death_the_stop_the_boot_and_the_failover() -> Result<()> {
     let mut pair = PairWithStore::begin()?;
     let watch = OverlapWatch::start(&pair.reader.machines, &[1, 2]);
