@@ -8,7 +8,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut lock = Lock::acquire(&environment::run_dir(), &name)?;
     println!("leading with token {}", lock.token());
     let end = loop {
-        // Each piece of work must take less than `STOP_TIME`.
+        // Each piece of work must take less than two seconds (`STOP_TIME`).
         match lock.wait_for_end(Some(Duration::from_secs(1))) {
             None => println!("working"),
             Some(end) => break end,
