@@ -21,8 +21,9 @@ use cman_config::{
 };
 use roxmltree::Node;
 
-/// Completes `wanted` with the node ids, the identity of the witness and the generated settings of
-/// the services from `present`. Returns the file, and a sentence for each outdated node id in it.
+/// Completes `wanted` with the tolerance, the node ids, the identity of the witness and the
+/// generated settings of the services from `present`. Returns the file, and a sentence for each
+/// outdated node id in it.
 ///
 /// # Errors
 /// A file is not XML, or there is no free id for a new node.
@@ -39,6 +40,12 @@ pub fn fill_in_generated(
     // Any version will do here. `succeed` later raises it above that of `present`.
     if !root.has_attribute("config_version") {
         draft.set(root, "config_version", 1);
+    }
+    // `cman init` writes the tolerance. Without it, a pause of two seconds gets a machine fenced.
+    if let Some(tolerance) = find::value(old_root, "tolerance")
+        && !root.has_attribute("tolerance")
+    {
+        draft.set(root, "tolerance", tolerance);
     }
     let ids = fill_in_node_ids(&mut draft, old_root, root)?;
     update_tie_breakers(&mut draft, old_root, root);
@@ -173,7 +180,7 @@ mod tests {
     use crate::{changed_settings, replace_node, succeed};
 
     /// A configuration with all generated values.
-    const FULL: &str = "<cluster name='a' config_version='7'><clusternodes>\
+    const FULL: &str = "<cluster name='a' config_version='7' tolerance='5000'><clusternodes>\
         <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2'/></clusternodes>\
         <witness url='disk:///dev/w' id='a1' poll='1200' slots='1 2'/><services>\
         <service name='ip' address='10.0.0.9' spread_order='n2,n1'/></services></cluster>";
@@ -204,6 +211,15 @@ mod tests {
             let (filled, _) = fill_in_generated(&present, &file(wanted)).unwrap();
             assert_eq!(changed_settings(&present, &filled).unwrap(), [], "{wanted}");
         }
+    }
+
+    #[test]
+    fn a_file_can_still_change_the_tolerance() {
+        let wanted = SHORT.replace("name='a'", "name='a' tolerance='9000'");
+        let (filled, _) = fill_in_generated(&file(FULL), &file(wanted)).unwrap();
+        let changed = changed_settings(&file(FULL), &filled).unwrap();
+        let paths: Vec<_> = changed.iter().map(|difference| &difference.path).collect();
+        assert_eq!(paths, ["/cluster/@tolerance"]);
     }
 
     /// A removed machine might still write to its old slot, so ids and slots are never reused
