@@ -4,7 +4,7 @@
 use super::{install, layout::Layout, write};
 use crate::capi;
 use anyhow::{Context, Result};
-use std::{fs, os::unix::fs::symlink, path::Path};
+use std::{collections::BTreeSet, fs, os::unix::fs::symlink, path::Path};
 
 /// Where the replacements for corosync's libraries are installed. They have a directory of their
 /// own, so that the package can be installed together with corosync. The scripts `cman-run` and
@@ -51,8 +51,9 @@ fn install_library(
 }
 
 fn install_examples(tree: &Path) -> Result<()> {
-    for library in capi::LIBRARIES {
-        let directory = library.directory().join("examples");
+    let libraries = capi::LIBRARIES.iter().chain(capi::COROSYNC);
+    let crates: BTreeSet<_> = libraries.map(capi::Library::directory).collect();
+    for directory in crates.iter().map(|directory| directory.join("examples")) {
         let found = fs::read_dir(&directory)
             .with_context(|| format!("no examples in {}", directory.display()))?;
         for example in found {

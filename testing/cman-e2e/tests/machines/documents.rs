@@ -30,6 +30,9 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
         ensure!(leads_somewhere, "the packaged link to {link} leads nowhere");
     }
 
+    for example in ["leader.c", "leader.py", "election.c", "election.py"] {
+        machines.run(1, &format!("test -s /usr/share/doc/cmand/examples/{example}"))?;
+    }
     for program in ["cman", "cman_tool", "ccs_tool", "fence_node"] {
         machines.run(1, &format!("test -s /usr/share/bash-completion/completions/{program}"))?;
     }
