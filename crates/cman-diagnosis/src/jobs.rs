@@ -2,7 +2,7 @@
 //! lost (LK-21).
 //!
 //! cman does not repeat such a run, so the operator may have to. The alarm lasts until a later run
-//! has succeeded.
+//! has succeeded. Some programs run for ever, so it is also left out while a later run keeps going.
 
 use cman_config::Config;
 use cman_ipc::{
@@ -17,6 +17,9 @@ use std::collections::BTreeMap;
 /// never runs again.
 const ALARM_TIME_MIN: Duration = Duration::from_secs(15);
 const ALARM_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+/// A later run has to last this long before the alarm is left out. Otherwise a job that keeps
+/// failing would end the alarm, and raise it again, with each of its runs.
+const STEADY_RUN: Duration = Duration::from_secs(60);
 /// Beyond this number of jobs, those whose last event is oldest are forgotten.
 const JOBS_MAX: usize = 1000;
 const ALARMS_MAX: usize = 16;
@@ -30,6 +33,12 @@ struct Job {
     last: JobEvent,
     last_at: Duration,
     loss: Option<Loss>,
+}
+
+impl Job {
+    fn is_running_steadily(&self, now: Duration) -> bool {
+        self.last.change == JobChange::Started && now.saturating_sub(self.last_at) >= STEADY_RUN
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,10 +82,19 @@ impl JobLog {
 
     /// Takes note of an event that another member has recorded, perhaps while this node was away.
     /// A loss is forgotten if that run has ended after all, or if a later one has succeeded.
-    pub fn learn(&mut self, event: &JobEvent) {
-        if let Some(job) = self.0.get_mut(&event.name)
-            && let JobChange::Ended(status) = event.change
-        {
+    pub fn learn(&mut self, at: Duration, event: &JobEvent) {
+        let Some(job) = self.0.get_mut(&event.name).filter(|job| job.loss.is_some()) else {
+            return;
+        };
+
+        // Several members tell of the same runs, so the events are not in order.
+        let progress = |event: &JobEvent| (event.token, event.change != JobChange::Started);
+        if progress(event) > progress(&job.last) {
+            job.last = event.clone();
+            job.last_at = at;
+        }
+
+        if let JobChange::Ended(status) = event.change {
             job.loss.take_if(|loss| {
                 loss.token == event.token
                     || (loss.token < event.token && status == 0 && !loss.is_superseded)
@@ -103,7 +121,7 @@ impl JobLog {
         let alarm = |(name, job): (&String, &Job)| {
             let loss = job.loss?;
             let lifetime = if loss.is_superseded { ALARM_TIME_MIN } else { ALARM_TIME_MAX };
-            if now.saturating_sub(loss.at) >= lifetime {
+            if now.saturating_sub(loss.at) >= lifetime || job.is_running_steadily(now) {
                 return None;
             }
             let text = format!(
@@ -115,5 +133,57 @@ impl JobLog {
             Some(problem.advising("; see", format!("cman why {word}")))
         };
         self.0.iter().filter_map(alarm).take(ALARMS_MAX).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use JobChange::{Ended, Lost, Started};
+
+    const START: Duration = Duration::from_secs(100);
+
+    fn run(token: u64, change: JobChange) -> JobEvent {
+        JobEvent { name: "leader".into(), node: NodeId::new(1).unwrap(), token, change }
+    }
+
+    fn log_with_lost_run() -> JobLog {
+        let mut log = JobLog::default();
+        log.record(Duration::ZERO, &run(1, Started));
+        log.record(START, &run(1, Lost));
+        log
+    }
+
+    fn has_alarm(log: &JobLog, now: Duration) -> bool {
+        let file = "<cluster name='a' config_version='1'><clusternodes>\
+                    <clusternode name='n1' nodeid='1'/></clusternodes></cluster>";
+        let config = cman_config::parse("", file.as_bytes()).unwrap().config;
+        !log.alarms(now, &config).is_empty()
+    }
+
+    #[test]
+    fn a_program_that_runs_again_has_no_alarm_unless_it_fails() {
+        let mut log = log_with_lost_run();
+        log.record(START, &run(2, Started));
+        assert!(has_alarm(&log, START + STEADY_RUN / 2));
+        assert!(!has_alarm(&log, START + STEADY_RUN));
+
+        log.record(START + STEADY_RUN, &run(2, Ended(1)));
+        assert!(has_alarm(&log, START + 3 * STEADY_RUN));
+    }
+
+    #[test]
+    fn a_node_that_returns_learns_whether_the_program_is_running_elsewhere() {
+        let mut log = log_with_lost_run();
+        log.learn(Duration::ZERO, &run(1, Started));
+        assert!(has_alarm(&log, START + STEADY_RUN));
+
+        log.learn(START, &run(2, Started));
+        assert!(!has_alarm(&log, START + STEADY_RUN));
+
+        // The second member has missed the end of that run.
+        log.learn(START, &run(2, Ended(1)));
+        log.learn(START, &run(2, Started));
+        assert!(has_alarm(&log, START + STEADY_RUN));
     }
 }

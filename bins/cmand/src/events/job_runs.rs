@@ -93,7 +93,7 @@ impl Events {
         let mut runs = self.job_runs.lock();
         for message in events.filter_map(|event| event_of(&event)) {
             if let Event::Job(event) = message.event {
-                runs.log.learn(&event);
+                runs.log.learn(Duration::from_nanos(message.at), &event);
             }
         }
         runs.is_informed = true;
