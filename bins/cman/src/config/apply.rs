@@ -12,7 +12,7 @@ use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_config::{Parsed, ServiceConfig, Step};
+use cman_config::{GUARD_AGENT, Parsed, ServiceConfig, Step};
 use cman_edit::{EditableFile, find};
 use cman_tool_support::Failure;
 use cman_types::limits::NODES_MAX;
@@ -147,12 +147,18 @@ pub(super) fn confirm_removals(
 fn removals(before: &Parsed, after: &Parsed) -> Vec<String> {
     let mut removed_nodes = Vec::new();
     let mut unfenced_nodes = Vec::new();
+    let mut nodes_with_only_guard = Vec::new();
     for node in &before.config.nodes {
         let has_fencing = |file: &Parsed| !file.fencing.methods(node.id).is_empty();
+        let has_device = |file: &Parsed| {
+            file.fencing.devices(node.id).any(|device| device.agent() != GUARD_AGENT)
+        };
         if after.config.node(node.id).is_none() {
             removed_nodes.push(&*node.name);
         } else if has_fencing(before) && !has_fencing(after) {
             unfenced_nodes.push(&*node.name);
+        } else if has_device(before) && !has_device(after) {
+            nodes_with_only_guard.push(&*node.name);
         }
     }
 
@@ -166,6 +172,10 @@ fn removals(before: &Parsed, after: &Parsed) -> Vec<String> {
     }
     if !unfenced_nodes.is_empty() {
         sentences.push(format!("This file removes all fencing of {}.", unfenced_nodes.join(", ")));
+    }
+    if !nodes_with_only_guard.is_empty() {
+        let names = nodes_with_only_guard.join(", ");
+        sentences.push(format!("This file leaves only the watchdog as the fencing of {names}."));
     }
     if before.config.voting_witness().is_some() && after.config.voting_witness().is_none() {
         sentences.push("This file removes the witness.".to_owned());

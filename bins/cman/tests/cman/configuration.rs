@@ -156,6 +156,18 @@ fn a_file_that_removes_fencing_needs_a_yes() {
         printed.contains("removes all fencing of n3") && printed.contains("--yes"),
         "{printed}"
     );
+
+    // The watchdog may not count, as in a virtual machine.
+    let guard = device.replace("fence_apc", "fence_cman");
+    let guarded = fenced.replace("</cluster>", &format!("<guard/>{guard}</cluster>"));
+    machine.write("wanted", &guarded);
+    let printed = machine.cman("config apply wanted").failed(1);
+    assert!(printed.contains("only the watchdog as the fencing of n3"), "{printed}");
+
+    // Another device needs no confirmation.
+    let other = device.replace("fence_apc", "fence_ipmilan");
+    machine.write("wanted", &fenced.replace("</cluster>", &format!("{other}</cluster>")));
+    assert_eq!(machine.cman("config apply wanted").code, Some(0));
 }
 
 #[test]
