@@ -231,7 +231,8 @@ impl Takeovers {
     }
 
     /// The locks under which this node's work may still have been running when another member made
-    /// one of these grants.
+    /// one of these grants. cman's internal locks are left out, because no work of a user runs under
+    /// them.
     pub(crate) fn conflicts(
         &self,
         me: NodeId,
@@ -245,6 +246,31 @@ impl Takeovers {
             })?;
             Some(LockConflict { name: name.clone(), loser: me, rival: takeover.node })
         };
-        self.work_ends.iter().filter_map(conflict_of).collect()
+        let of_users = self.work_ends.iter().filter(|(name, _)| !name.is_internal());
+        of_users.filter_map(conflict_of).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_lock_that_was_seized_during_a_pause_is_no_conflict() {
+        let me = NodeId::MIN;
+        let rival = NodeId::new(2).unwrap();
+        let job = LockName::new("job").unwrap();
+
+        let mut takeovers = Takeovers::default();
+        let mut own_tokens = IssuedTokens::default();
+        let mut grants = Vec::new();
+        for name in [job.clone(), LockName::of_copy("db", me).unwrap()] {
+            own_tokens.record(&name, 1);
+            takeovers.record_end(&name, Instant::ZERO + Duration::from_secs(60));
+            grants.push(ForeignGrant { name, node: rival, token: 2, granted_by: Instant::ZERO });
+        }
+
+        let conflicts = takeovers.conflicts(me, &own_tokens, &grants);
+        assert_eq!(conflicts, [LockConflict { name: job, loser: me, rival }]);
     }
 }
