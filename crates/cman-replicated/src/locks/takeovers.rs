@@ -231,8 +231,8 @@ impl Takeovers {
     }
 
     /// The locks under which this node's work may still have been running when another member made
-    /// one of these grants. cman's internal locks are left out, because no work of a user runs under
-    /// them.
+    /// one of these grants. cman's internal locks are left out, because no work of a user runs
+    /// under them.
     pub(crate) fn conflicts(
         &self,
         me: NodeId,
